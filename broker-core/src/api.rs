@@ -11,7 +11,7 @@ use crate::base::time::{Duration, Instant, WallTime};
 use crate::event::Event;
 use crate::extension::{Extension, RoutingStrategy, routing};
 pub(crate) use crate::limits::GroupLimits;
-use crate::membership::{ClusterMetadata, Member, MemberChange, Refusal};
+use crate::membership::{ClusterMetadata, Member, MemberChange, MemberChangeError};
 use crate::view::{MonitoringView, TraceBatch, TraceFilter};
 use crate::wal::message_files::SegmentIoQueues;
 pub(crate) use crate::wal::{DiskSpace, Recovered, Snapshot, WalRecord};
@@ -316,7 +316,7 @@ pub enum Output {
         /// The identifier of the request.
         request: u64,
         /// The metadata version in which the change is in effect, or the reason for refusing it.
-        result: Result<u64, Refusal>,
+        result: Result<u64, MemberChangeError>,
     },
     /// An event for logs and metrics.
     Event(Event),

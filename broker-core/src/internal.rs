@@ -51,7 +51,7 @@ pub mod base {
 pub mod bridge {
     pub use crate::bridge::config::{BridgeConfig, BridgeProtocol, RULES_MAX, Rule};
     pub use crate::bridge::members::MemberReport;
-    pub use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
+    pub use crate::bridge::port::{ConfiguredBridge, SocketCommand, SocketEvent, SocketId};
     pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
     pub use crate::broker::bridges::{BridgeHandle, statuses};
     pub use crate::message::dead_letters::DeadLetter;
@@ -69,7 +69,7 @@ pub mod inspect {
     };
     pub use crate::gateway::inspect::QueueView;
     pub use crate::membership::metadata::MetadataUpdate;
-    pub use crate::raft::{RaftClaim, RaftView};
+    pub use crate::raft::{RaftView, SenderStateClaim};
     pub use crate::replication::node_log::inspect::{
         MemberMetadata, MemberRecord, MemberSnapshot, MetadataChange,
     };

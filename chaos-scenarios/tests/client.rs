@@ -23,12 +23,12 @@ static PYTHON: LazyLock<Option<String>> = LazyLock::new(|| {
 });
 
 /// A running `chaos client --json`.
-struct Chaos {
+struct ChaosProcess {
     child: Child,
     out: TempDir,
 }
 
-impl Chaos {
+impl ChaosProcess {
     /// With a `schedule`, replays it.
     fn start(options: &str, schedule: Option<&str>, program: &[&str]) -> Self {
         let out = tempfile::tempdir().expect("a temporary folder can be made");
@@ -42,7 +42,7 @@ impl Chaos {
         command.env("TMPDIR", out.path());
         command.env("KEEP_ALIVE_S", if program.contains(&"no-ping") { "1" } else { "600" });
         command.arg("--").args(program).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Chaos { child: command.spawn().expect("chaos starts"), out }
+        ChaosProcess { child: command.spawn().expect("chaos starts"), out }
     }
 
     /// The exit status, the report and standard error.
@@ -86,9 +86,10 @@ fn generated_schedules_catch_each_classic_mistake() {
         // A client that repeats its mistake on every connection makes its run last for the whole patience.
         let patience = if version == "5" { 20 } else { 2 };
         let options = format!("--seeds 200 --until-failure --jobs 4 --patience {patience} {deliver}");
-        Chaos::start(&options, None, &[python, "-S", SAMPLE, version, mistake])
+        ChaosProcess::start(&options, None, &[python, "-S", SAMPLE, version, mistake])
     });
-    for ((_, mistake, invariant), (status, report, log)) in mistakes.into_iter().zip(running.map(Chaos::end))
+    for ((_, mistake, invariant), (status, report, log)) in
+        mistakes.into_iter().zip(running.map(ChaosProcess::end))
     {
         assert!(with_result(&report, "violated").contains(&invariant), "{mistake}: {report:#}\n{log}");
         assert_eq!(status, Some(1));
@@ -99,7 +100,7 @@ fn generated_schedules_catch_each_classic_mistake() {
 fn the_correct_client_passes() {
     let Some(python) = PYTHON.as_deref() else { return };
     let start = |(version, options, schedule)| {
-        Chaos::start(&format!("--deliver on {options}"), schedule, &[python, "-S", SAMPLE, version])
+        ChaosProcess::start(&format!("--deliver on {options}"), schedule, &[python, "-S", SAMPLE, version])
     };
     // Only this schedule certainly leaves a message unacknowledged.
     let lost_ack = Some("{ kind = 'cut-before', at = 'broker PUBACK' }");
@@ -109,7 +110,9 @@ fn the_correct_client_passes() {
         ("5", "--seeds 5 --patience 20", None),
         ("3.1.1", "", lost_ack),
     ];
-    for ((.., schedule), (status, report, log)) in cases.into_iter().zip(cases.map(start).map(Chaos::end)) {
+    for ((.., schedule), (status, report, log)) in
+        cases.into_iter().zip(cases.map(start).map(ChaosProcess::end))
+    {
         assert_eq!(status, Some(0), "{report:#}\n{log}");
         let exercised = if schedule.is_some() { "ResendUnacknowledged" } else { "WellFormed" };
         assert!(with_result(&report, "passed").contains(&exercised), "{report:#}");
@@ -129,14 +132,14 @@ fn lost_work_fails_the_command_but_advice_only_if_it_is_strict() {
         ("qos-0", "--strict", "ProtectMessages", "passed", 1),
     ];
     let running = cases.map(|(mistake, options, ..)| {
-        Chaos::start(
+        ChaosProcess::start(
             &format!("--patience 2 {options}"),
             Some(schedule),
             &[python, "-S", SAMPLE, "3.1.1", mistake],
         )
     });
     for ((.., advice, outcome, expected), (status, report, log)) in
-        cases.into_iter().zip(running.map(Chaos::end))
+        cases.into_iter().zip(running.map(ChaosProcess::end))
     {
         assert!(with_result(&report, "advised").contains(&advice), "{report:#}\n{log}");
         assert!(with_result(&report, outcome).contains(&"KeepWorking"), "{report:#}\n{log}");
@@ -149,7 +152,7 @@ fn a_supervised_program_may_exit_during_an_outage() {
     let Some(python) = PYTHON.as_deref() else { return };
     let schedule = Some("{ kind = 'outage', at = 'client PUBLISH' }");
     let (status, report, log) =
-        Chaos::start("--restart", schedule, &[python, "-S", SAMPLE, "3.1.1", "no-reconnect"]).end();
+        ChaosProcess::start("--restart", schedule, &[python, "-S", SAMPLE, "3.1.1", "no-reconnect"]).end();
     assert!(status == Some(0) && report["longest_outage_ms"].as_u64() >= Some(12_000), "{report:#}\n{log}");
 }
 
@@ -157,9 +160,13 @@ fn a_supervised_program_may_exit_during_an_outage() {
 fn a_program_that_exits_if_the_broker_is_down_at_its_start_gets_advice() {
     let Some(python) = PYTHON.as_deref() else { return };
     let running = [&["3.1.1", "no-reconnect"][..], &["3.1.1"]].map(|arguments| {
-        Chaos::start("", Some("{ kind = 'down-at-start' }"), &[&[python, "-S", SAMPLE], arguments].concat())
+        ChaosProcess::start(
+            "",
+            Some("{ kind = 'down-at-start' }"),
+            &[&[python, "-S", SAMPLE], arguments].concat(),
+        )
     });
-    let [(status, report, log), (_, correct, _)] = running.map(Chaos::end);
+    let [(status, report, log), (_, correct, _)] = running.map(ChaosProcess::end);
     assert!(status == Some(0) && report.to_string().contains("down at its start"), "{report:#}\n{log}");
     assert!(
         ["KeepWorking", "Reconnect"].iter().all(|it| with_result(&correct, "passed").contains(it)),
@@ -172,7 +179,7 @@ fn a_program_may_publish_and_exit_without_reading() {
     let Some(python) = PYTHON.as_deref() else { return };
     let packets = r"b'\x10\x0c\0\4MQTT\4\2\0\0\0\0' b'\x32\5\0\1t\0\1' b'\xe0\0'";
     let code = format!("import socket; socket.create_connection(('{{host}}', {{port}})).send({packets})");
-    let (status, report, log) = Chaos::start("--seeds 2", None, &[python, "-S", "-c", &code]).end();
+    let (status, report, log) = ChaosProcess::start("--seeds 2", None, &[python, "-S", "-c", &code]).end();
     assert!(with_result(&report, "advised").contains(&"AwaitAcknowledgement"), "{report:#}\n{log}");
     assert_eq!(status, Some(0));
 }
@@ -186,10 +193,11 @@ fn a_setup_that_would_judge_nothing_is_an_error() {
         ("--stored false", "the command of --stored failed"),
         ("--cert /dev/null --key /dev/null", "/dev/null"),
     ];
-    let (status, _, log) = Chaos::start("--seeds 1", None, &[python, "{ca}"]).end();
+    let (status, _, log) = ChaosProcess::start("--seeds 1", None, &[python, "{ca}"]).end();
     assert!(status == Some(2) && log.contains("add --tls"), "{log}");
-    let running = cases.map(|(options, _)| Chaos::start(options, None, &[python, "-S", SAMPLE, "3.1.1"]));
-    for ((_, expected), (status, _, log)) in cases.into_iter().zip(running.map(Chaos::end)) {
+    let running =
+        cases.map(|(options, _)| ChaosProcess::start(options, None, &[python, "-S", SAMPLE, "3.1.1"]));
+    for ((_, expected), (status, _, log)) in cases.into_iter().zip(running.map(ChaosProcess::end)) {
         assert!(status == Some(2) && log.contains(expected), "{log}");
     }
 }
@@ -198,7 +206,7 @@ fn a_setup_that_would_judge_nothing_is_an_error() {
 fn a_fault_whose_packet_never_occurs_is_reported() {
     let Some(python) = PYTHON.as_deref() else { return };
     let schedule = Some("{ kind = 'maximum-qos' }");
-    let (status, report, log) = Chaos::start("", schedule, &[python, "-S", SAMPLE, "3.1.1"]).end();
+    let (status, report, log) = ChaosProcess::start("", schedule, &[python, "-S", SAMPLE, "3.1.1"]).end();
     let warning = report["warning"].as_str().unwrap_or_default();
     assert!(status == Some(0) && warning.contains("was not injected"), "{report:#}\n{log}");
 }
@@ -206,7 +214,7 @@ fn a_fault_whose_packet_never_occurs_is_reported() {
 #[test]
 fn a_device_keeps_running_through_all_schedules() {
     let Some(python) = PYTHON.as_deref() else { return };
-    let mut chaos = Chaos::start("--listen 0 --seeds 2", None, &[]);
+    let mut chaos = ChaosProcess::start("--listen 0 --seeds 2", None, &[]);
     let mut line = String::new();
     BufReader::new(chaos.child.stderr.as_mut().expect("it is piped")).read_line(&mut line).expect("a line");
     let port = line.trim().strip_prefix("waiting for a client on port ").expect("the port is announced");
@@ -222,15 +230,15 @@ fn a_device_keeps_running_through_all_schedules() {
 #[test]
 fn a_program_that_never_connects_is_an_error() {
     let (status, _, log) =
-        Chaos::start("", None, &["sh", "-c", "echo \"$0 $MQTT_HOST\"; exit 3", "{host}"]).end();
+        ChaosProcess::start("", None, &["sh", "-c", "echo \"$0 $MQTT_HOST\"; exit 3", "{host}"]).end();
     assert_eq!(status, Some(2));
     assert!(
         log.contains("exit status: 3 before it connects") && log.contains("| 127.0.0.1 127.0.0.1"),
         "{log}"
     );
-    let (status, _, log) = Chaos::start("", None, &["head", "-c", "100000", "/dev/zero"]).end();
+    let (status, _, log) = ChaosProcess::start("", None, &["head", "-c", "100000", "/dev/zero"]).end();
     assert!(status == Some(2) && log.len() < 1_000, "a long line is not shortened");
-    let (status, _, log) = Chaos::start("", None, &["/nonexistent"]).end();
+    let (status, _, log) = ChaosProcess::start("", None, &["/nonexistent"]).end();
     assert!(status == Some(2) && log.contains("cannot start /nonexistent"), "{log}");
 }
 
@@ -240,8 +248,11 @@ fn the_children_of_the_program_end_even_if_chaos_is_killed() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let port = listener.local_addr().expect("it has an address").port();
     let code = format!("import socket; socket.create_connection(('127.0.0.1', {port})).recv(1)");
-    let mut chaos =
-        Chaos::start("--timeout 600", None, &["sh", "-c", "\"$0\" -S -c \"$1\" & wait", python, &code]);
+    let mut chaos = ChaosProcess::start(
+        "--timeout 600",
+        None,
+        &["sh", "-c", "\"$0\" -S -c \"$1\" & wait", python, &code],
+    );
     let (mut grandchild, _) = listener.accept().expect("the grandchild connects");
     chaos.child.kill().expect("chaos can be killed");
     chaos.end();

@@ -2,7 +2,7 @@
 //! the external engines share this code.
 
 use crate::client::{ClientCommand, ClientContext, ClientFaults, ClientTraffic, SessionStore, SimClient};
-use crate::context::{ClientEvent, CoreClock, SimContext, SimEvent};
+use crate::context::{BrokerTimeScheduler, ClientEvent, SimContext, SimEvent};
 use crate::history::{ClientIndex, ClosedBy};
 use crate::measure::{MeasurementEnvironment, Measurements, TrafficMeter};
 use crate::scenario::{ClientSpec, FaultKind, PublishSpec, Scenario, ScriptStep};

@@ -54,13 +54,13 @@ pub(crate) enum ClientEvent {
 }
 
 /// Reads the time and schedules events with the broker core's `Instant` instead of the simulation engine's.
-pub(crate) trait CoreClock {
+pub(crate) trait BrokerTimeScheduler {
     fn core_now(&self) -> Instant;
     fn schedule_at(&mut self, at: Instant, event: SimEvent);
     fn schedule_in(&mut self, delay: Duration, event: SimEvent);
 }
 
-impl CoreClock for SimContext {
+impl BrokerTimeScheduler for SimContext {
     fn core_now(&self) -> Instant {
         time::to_core(self.now())
     }

@@ -3,7 +3,7 @@
 use crate::backup::target_scenario;
 use crate::broker_factory::{BrokerFactory, CoreFactory};
 use crate::client::SessionStore;
-use crate::context::{CoreClock, SimContext};
+use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::{BackupEvent, DownReason, EventKind, FaultId, History, Packet, Record, RestoreRun};
 use crate::markers::{CoreHooks, MarkerCounts, ProbeObserver};
 use crate::measure::{MeasurementEnvironment, Measurements};
@@ -147,14 +147,15 @@ fn to_record(scenario: &Scenario, entry: HistoryEntry<EventKind>) -> Option<Reco
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
 pub fn run(scenario: &Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> RunOutcome {
-    simulate(scenario, factory, options, RunExtras::default()).0
+    simulate(scenario, factory, options, OptionalRunInputs::default()).0
 }
 
 /// Like [`run`], with a nemesis that adds faults and steps to `scenario` while it runs. These are
 /// deterministic: they depend only on the scenario and the broker code. [`run`] gives the same outcome for the
 /// extended scenario.
 pub fn run_guided(scenario: &mut Scenario, factory: &dyn BrokerFactory, options: RunOptions) -> RunOutcome {
-    let extras = RunExtras { nemesis: Some(BrokerNemesis::new(scenario)), ..RunExtras::default() };
+    let extras =
+        OptionalRunInputs { nemesis: Some(BrokerNemesis::new(scenario)), ..OptionalRunInputs::default() };
     let (outcome, nemesis) = simulate(scenario, factory, options, extras);
     nemesis.expect("the run returns its nemesis").add_injections_to(scenario);
     outcome
@@ -169,7 +170,7 @@ pub fn run_probed(
     observer: Rc<RefCell<dyn ProbeObserver>>,
 ) -> RunOutcome {
     let hooks = Rc::new(CoreHooks::with_observer(observer));
-    simulate(scenario, factory, options, RunExtras { hooks, ..RunExtras::default() }).0
+    simulate(scenario, factory, options, OptionalRunInputs { hooks, ..OptionalRunInputs::default() }).0
 }
 
 /// Runs `scenario` in `environment`, to [measure](crate::measure) its performance.
@@ -179,14 +180,17 @@ pub fn run_measured(
     options: RunOptions,
 ) -> (RunOutcome, Measurements) {
     let mut measurements = Measurements::default();
-    let extras = RunExtras { measured: Some((environment, &mut measurements)), ..RunExtras::default() };
+    let extras = OptionalRunInputs {
+        measured: Some((environment, &mut measurements)),
+        ..OptionalRunInputs::default()
+    };
     let run = || simulate(scenario, &CoreFactory, options, extras).0;
     (with_election_ticks(environment.election_ticks, run), measurements)
 }
 
 /// The optional parts of a run.
 #[derive(Default)]
-struct RunExtras<'a> {
+struct OptionalRunInputs<'a> {
     measured: Option<(&'a MeasurementEnvironment, &'a mut Measurements)>,
     nemesis: Option<BrokerNemesis>,
     hooks: Rc<CoreHooks>,
@@ -201,7 +205,7 @@ fn simulate(
     scenario: &Scenario,
     factory: &dyn BrokerFactory,
     options: RunOptions,
-    extras: RunExtras<'_>,
+    extras: OptionalRunInputs<'_>,
 ) -> (RunOutcome, Option<BrokerNemesis>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
@@ -269,7 +273,11 @@ fn restore(
     let scenario = target_scenario(source, &started, &system.backup.faults, context.core_now());
     let stores = system.backup.stores.take();
     let clients_keep_state = stores.is_some();
-    let extras = RunExtras { backup: Some(file), stores: stores.unwrap_or_default(), ..RunExtras::default() };
+    let extras = OptionalRunInputs {
+        backup: Some(file),
+        stores: stores.unwrap_or_default(),
+        ..OptionalRunInputs::default()
+    };
     let (RunOutcome { history, trace, crash, markers, .. }, _) =
         simulate(&scenario, factory, RunOptions::default(), extras);
     system.hooks.add_variants(&markers);

@@ -15,7 +15,7 @@
 
 use crate::clients::{SimClients, Transport};
 use crate::cluster_view::ClusterView;
-use crate::context::{CoreClock, SimContext, SimEvent};
+use crate::context::{BrokerTimeScheduler, SimContext, SimEvent};
 use crate::history::{ClientIndex, ClosedBy, EventKind};
 use crate::measure::{MeasurementEnvironment, Measurements, Wan};
 use crate::run::RunOutcome;

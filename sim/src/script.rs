@@ -1,6 +1,6 @@
 //! Schedules the steps of a scenario.
 
-use crate::context::{ClientEvent, CoreClock, SimContext, SimEvent};
+use crate::context::{BrokerTimeScheduler, ClientEvent, SimContext, SimEvent};
 use crate::history::ClientIndex;
 use crate::scenario::{Scenario, ScriptStep, StepId, StepProgress, Trigger};
 use broker_core::time::Duration;

@@ -13,7 +13,7 @@ use crate::backup::BackupState;
 use crate::broker_factory::BrokerFactory;
 use crate::clients::SimClients;
 use crate::cluster_view::ClusterView;
-use crate::context::{self, CoreClock, NodeEvent, SimContext, SimEvent};
+use crate::context::{self, BrokerTimeScheduler, NodeEvent, SimContext, SimEvent};
 use crate::history::{self, ClientIndex, ClosedBy, EventKind};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Measurements, SecurityCosts};

@@ -3,9 +3,9 @@
 //! A reader scans a member's tables in pages. Its first scan returns all records, and each further scan the
 //! records that have changed since the previous one began. Pages may be lost, repeated or reordered.
 //!
-//! A page is a version byte, a [`SyncPage`] in postcard, the optional history of each of its devices in
-//! postcard, and the little-endian CRC-32C of all that. Members of feature level 4 write no histories, and
-//! ignore the bytes after the [`SyncPage`].
+//! A page is a version byte, a [`AntiEntropyPage`] in postcard, the optional history of each of its devices
+//! in postcard, and the little-endian CRC-32C of all that. Members of feature level 4 write no histories, and
+//! ignore the bytes after the [`AntiEntropyPage`].
 
 use super::ActivityTracker;
 use super::bounded_table::{BoundedTable, TableValue};
@@ -20,14 +20,14 @@ const PAGE_RECORDS_MAX: usize = 1_000;
 
 /// A reader's position at one member. The default reads all records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncCursor {
+pub struct AntiEntropyCursor {
     boot_id: u64,
-    devices: SyncScan,
-    watched: SyncScan,
+    devices: TableScanPosition,
+    watched: TableScanPosition,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct SyncScan {
+struct TableScanPosition {
     /// The lowest change number that the reader lacks.
     since: u64,
     /// During a scan: the next slot, and the value of `since` for the next scan.
@@ -35,7 +35,7 @@ struct SyncScan {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SyncPage<'a> {
+struct AntiEntropyPage<'a> {
     #[serde(borrow)]
     devices: Vec<(&'a str, Cow<'a, DeviceRecord>)>,
     #[serde(borrow)]
@@ -47,7 +47,7 @@ struct SyncPage<'a> {
 #[error("the records are corrupt, or from a newer version")]
 pub struct InvalidPage;
 
-impl SyncCursor {
+impl AntiEntropyCursor {
     /// Whether the current scan has further pages.
     pub fn has_more(&self) -> bool {
         self.devices.resume.is_some() || self.watched.resume.is_some()
@@ -61,16 +61,16 @@ impl ActivityTracker {
     }
 
     /// Encodes the page at `cursor`, and advances the cursor.
-    pub fn export(&self, cursor: &mut SyncCursor) -> Vec<u8> {
+    pub fn export(&self, cursor: &mut AntiEntropyCursor) -> Vec<u8> {
         if cursor.boot_id != self.boot_id {
-            *cursor = SyncCursor { boot_id: self.boot_id, ..SyncCursor::default() };
+            *cursor = AntiEntropyCursor { boot_id: self.boot_id, ..AntiEntropyCursor::default() };
         }
         let is_first = !cursor.has_more();
         let devices =
             cursor.devices.next(&self.devices.table, self.devices.changes, is_first, |one| one.change);
         let watched =
             cursor.watched.next(&self.silence.table, self.silence.changes, is_first, |one| one.change);
-        let page = SyncPage {
+        let page = AntiEntropyPage {
             devices: devices.into_iter().map(|(name, one)| (name, Cow::Borrowed(&one.record))).collect(),
             watched: watched.into_iter().map(|(name, one)| (name, one.state)).collect(),
         };
@@ -90,7 +90,7 @@ impl ActivityTracker {
         let (body, checksum) = page.split_last_chunk().ok_or(InvalidPage)?;
         let is_intact = crc32c::crc32c(body).to_le_bytes() == *checksum;
         let body = body.strip_prefix(&[VERSION]).filter(|_| is_intact).ok_or(InvalidPage)?;
-        let (SyncPage { mut devices, watched }, mut rest) =
+        let (AntiEntropyPage { mut devices, watched }, mut rest) =
             postcard::take_from_bytes(body).map_err(|_| InvalidPage)?;
         if !rest.is_empty() {
             for (_, record) in &mut devices {
@@ -103,7 +103,7 @@ impl ActivityTracker {
     }
 }
 
-impl SyncScan {
+impl TableScanPosition {
     fn next<'t, R: TableValue>(
         &mut self,
         table: &'t BoundedTable<R>,

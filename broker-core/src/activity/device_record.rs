@@ -19,13 +19,13 @@ pub struct DeviceRecord {
     /// The last accepted PUBLISH, other than the deletion of a retained message.
     pub last_publish: Option<LastPublish>,
     /// The end of the last connection.
-    pub last_disconnect: Option<Box<Incident>>,
+    pub last_disconnect: Option<Box<DeviceIncident>>,
     /// The last refused login.
-    pub last_refused_login: Option<Box<Incident>>,
+    pub last_refused_login: Option<Box<DeviceIncident>>,
     /// The last denied publish or subscription.
-    pub last_denial: Option<Box<Incident>>,
+    pub last_denial: Option<Box<DeviceIncident>>,
     /// The last message for the device that a limit has dropped.
-    pub last_drop: Option<Box<Incident>>,
+    pub last_drop: Option<Box<DeviceIncident>>,
     /// The times of the last session takeovers, newest first; 0 if there were fewer.
     pub takeovers_ms: [u64; 3],
     /// Ordered by node.
@@ -52,7 +52,7 @@ pub struct LastPublish {
 
 /// A disconnect, refusal or drop.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Incident {
+pub struct DeviceIncident {
     /// The time.
     pub time_ms: u64,
     /// The MQTT 5.0 reason code.
@@ -101,7 +101,7 @@ impl DeviceRecord {
     }
 
     /// The last refused login or denied request.
-    pub fn last_refusal(&self) -> Option<&Incident> {
+    pub fn last_refusal(&self) -> Option<&DeviceIncident> {
         self.last_refused_login.as_deref().max(self.last_denial.as_deref())
     }
 
@@ -205,7 +205,8 @@ impl DeviceRecord {
     /// The memory that the record owns, without the topic.
     pub(super) fn heap_bytes(&self) -> usize {
         let incidents = [&self.last_disconnect, &self.last_refused_login, &self.last_denial, &self.last_drop];
-        let incidents = incidents.into_iter().flatten().map(|one| size_of::<Incident>() + one.why.len());
+        let incidents =
+            incidents.into_iter().flatten().map(|one| size_of::<DeviceIncident>() + one.why.len());
         let history = self.history.as_deref().map_or(0, DeviceHistory::bytes);
         incidents.sum::<usize>() + self.login.heap_bytes() + history + size_of_val(&*self.nodes)
     }
@@ -254,10 +255,10 @@ impl DeviceCounters {
     }
 }
 
-impl Incident {
+impl DeviceIncident {
     /// Stores an incident in `last`, unless that has a later one.
-    pub(super) fn record(last: &mut Option<Box<Incident>>, time_ms: u64, code: u8, why: &str) {
-        keep_greater(last, Some(Box::new(Incident { time_ms, code, why: truncated(why) })));
+    pub(super) fn record(last: &mut Option<Box<DeviceIncident>>, time_ms: u64, code: u8, why: &str) {
+        keep_greater(last, Some(Box::new(DeviceIncident { time_ms, code, why: truncated(why) })));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::bounded_table::{BoundedTable, TableValue};
 use super::device_history::{ClosedConnection, ConnectionTraffic, LoginAttempt, keep_greater};
-use super::device_record::{DeviceRecord, Incident, LastPublish, host_of, truncated};
+use super::device_record::{DeviceIncident, DeviceRecord, LastPublish, host_of, truncated};
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
 use crate::event::{ClientIdentity, DropReason, Event, IncidentKind};
@@ -136,7 +136,7 @@ impl DeviceTable {
                 keep_greater(&mut history.taken_over, Some((now_ms, truncated(address))));
                 device.record.add_takeover(now_ms);
             }
-            Incident::record(&mut device.record.last_disconnect, now_ms, reason.code(), why);
+            DeviceIncident::record(&mut device.record.last_disconnect, now_ms, reason.code(), why);
         });
     }
 
@@ -224,7 +224,7 @@ impl DeviceTable {
             keep_greater(&mut history.refused, Some(Box::new(login.clone())));
             keep_greater(&mut record.login, login);
             keep_greater(&mut record.last_seen_ms, now_ms);
-            Incident::record(&mut record.last_refused_login, now_ms, code, why);
+            DeviceIncident::record(&mut record.last_refused_login, now_ms, code, why);
         });
     }
 
@@ -234,7 +234,12 @@ impl DeviceTable {
         self.update(name, |DeviceEntry { record, .. }| {
             keep_greater(&mut record.login, login);
             keep_greater(&mut record.last_seen_ms, now_ms);
-            Incident::record(&mut record.last_disconnect, now_ms, ReasonCode::UnspecifiedError.code(), why);
+            DeviceIncident::record(
+                &mut record.last_disconnect,
+                now_ms,
+                ReasonCode::UnspecifiedError.code(),
+                why,
+            );
         });
     }
 
@@ -244,7 +249,7 @@ impl DeviceTable {
         self.update(client_id, |DeviceEntry { record, .. }| {
             record.part(own).counts.denied += 1;
             record.history_mut().errors.advance(now_ms);
-            Incident::record(&mut record.last_denial, now_ms, code, why);
+            DeviceIncident::record(&mut record.last_denial, now_ms, code, why);
         });
     }
 
@@ -271,7 +276,7 @@ impl DeviceTable {
             record.part(own).set_connected(conn.is_some());
             if conn.is_none() && record.login.node == own.0 {
                 let (code, why) = (ReasonCode::ServerShuttingDown.code(), format!("node {own} has crashed"));
-                Incident::record(&mut record.last_disconnect, record.last_seen_ms, code, &why);
+                DeviceIncident::record(&mut record.last_disconnect, record.last_seen_ms, code, &why);
             }
         });
     }
@@ -300,7 +305,7 @@ impl DeviceTable {
             if let Some(why) =
                 why.filter(|_| record.last_drop.as_ref().is_none_or(|last| last.time_ms < now_ms))
             {
-                Incident::record(&mut record.last_drop, now_ms, ReasonCode::QuotaExceeded.code(), why);
+                DeviceIncident::record(&mut record.last_drop, now_ms, ReasonCode::QuotaExceeded.code(), why);
             }
         });
     }

@@ -16,12 +16,12 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
-pub use anti_entropy::{InvalidPage, SyncCursor};
+pub use anti_entropy::{AntiEntropyCursor, InvalidPage};
 pub use cluster_clock::{ClockSample, ClusterClock};
 pub use device_history::{
     CONNECTIONS_MAX, ClosedConnection, ConnectionTraffic, DeviceHistory, ErrorStreak, LoginAttempt,
 };
-pub use device_record::{DeviceCounters, DeviceRecord, Incident, LastPublish, host_of};
+pub use device_record::{DeviceCounters, DeviceIncident, DeviceRecord, LastPublish, host_of};
 pub use devices::{
     ConnectionClose, DeviceTable, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error,
 };

@@ -1,8 +1,8 @@
 //! Tests of the tables and their replication.
 
 use super::{
-    ActivityTracker, ConnectionClose, ConnectionTraffic, DeviceRecord, InvalidPage, SilenceChanges,
-    SilenceRule, SyncCursor, TABLE_BYTES_MAX,
+    ActivityTracker, AntiEntropyCursor, ConnectionClose, ConnectionTraffic, DeviceRecord, InvalidPage,
+    SilenceChanges, SilenceRule, TABLE_BYTES_MAX,
 };
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::rng::Rng;
@@ -64,7 +64,7 @@ fn record<'a>(activity: &'a ActivityTracker, client: &str) -> &'a DeviceRecord {
 }
 
 /// The pages of one scan.
-fn scan(from: &ActivityTracker, cursor: &mut SyncCursor) -> Vec<Vec<u8>> {
+fn scan(from: &ActivityTracker, cursor: &mut AntiEntropyCursor) -> Vec<Vec<u8>> {
     let mut pages = vec![from.export(cursor)];
     while cursor.has_more() {
         pages.push(from.export(cursor));
@@ -77,7 +77,7 @@ fn import(to: &mut ActivityTracker, pages: &[Vec<u8>]) {
 }
 
 fn copy(from: &ActivityTracker, to: &mut ActivityTracker) {
-    import(to, &scan(from, &mut SyncCursor::default()));
+    import(to, &scan(from, &mut AntiEntropyCursor::default()));
 }
 
 /// The topics of the fired and the resolved alerts.
@@ -90,7 +90,7 @@ fn evaluate(activity: &mut ActivityTracker, now_ms: u64) -> [String; 2] {
 fn members_converge_despite_skewed_clocks_and_delayed_or_repeated_pages() {
     for seed in 0..100 {
         let (mut rng, mut members) = (Rng::from_seed(seed), [1, 2, 3].map(member));
-        let (mut cursors, mut delayed) = ([[SyncCursor::default(); 3]; 3], Vec::new());
+        let (mut cursors, mut delayed) = ([[AntiEntropyCursor::default(); 3]; 3], Vec::new());
         let (mut open, mut published, mut connects) = (None::<(usize, ConnId)>, 0, 0);
         members[0].devices.on_event(&refusal("a"), 1);
         for step in 1..100 {
@@ -136,7 +136,7 @@ fn members_converge_despite_skewed_clocks_and_delayed_or_repeated_pages() {
 
 #[test]
 fn a_change_behind_a_running_scan_is_in_the_next_scan() {
-    let (mut from, mut to, mut cursor) = (member(1), member(2), SyncCursor::default());
+    let (mut from, mut to, mut cursor) = (member(1), member(2), AntiEntropyCursor::default());
     (0..2_500).for_each(|number| from.devices.on_event(&refusal(&number.to_string()), 1));
     import(&mut to, &[from.export(&mut cursor)]);
     from.devices.on_connected(CONN, &identity("0", "alice"), 2);
@@ -149,7 +149,7 @@ fn a_change_behind_a_running_scan_is_in_the_next_scan() {
 
 #[test]
 fn traffic_is_replicated_when_it_pauses_and_survives_the_crash_of_its_node() {
-    let (mut first, mut second, mut cursor) = (member(1), member(2), SyncCursor::default());
+    let (mut first, mut second, mut cursor) = (member(1), member(2), AntiEntropyCursor::default());
     first.devices.on_connected(CONN, &identity("a", "alice"), 1);
     let mut replicated_at = |first: &mut ActivityTracker, now_ms| {
         first.devices.flush(now_ms, false);
@@ -342,7 +342,7 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
     node.on_publish(Some((CONN, "a")), "t", b"", 3);
     node.devices.on_closed(CONN, "a", close(ReasonCode::SessionTakenOver, "taken"), 4);
     evaluate(&mut node, 2_000);
-    let page = node.export(&mut SyncCursor::default());
+    let page = node.export(&mut AntiEntropyCursor::default());
     let history =
         b"\x01\x01\x04\x8e\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\
         \x01\x00\x01\x01\x0e192.0.2.7:4000\x01\x08intruder\x01\x01\x00\x00";

@@ -1,5 +1,5 @@
-//! Turns the results of a committed entry into responses, deliveries and events. A [`OnCommit`] records the
-//! action to perform when a proposed entry commits.
+//! Turns the results of a committed entry into responses, deliveries and events. A [`CommitAction`] records
+//! the action to perform when a proposed entry commits.
 
 use super::SHARD;
 use super::local_retained::LocalRetainedCursors;
@@ -195,7 +195,7 @@ pub(super) enum UnsubscribeTarget {
 
 /// The action to perform when a proposed entry commits.
 #[derive(Debug)]
-pub(super) enum OnCommit {
+pub(super) enum CommitAction {
     /// No action.
     Silent,
     /// Allow the next `Op::Tick`, the entry that advances the shard's clock, to be proposed.
@@ -226,20 +226,22 @@ pub(super) enum OnCommit {
     Unsubscribe { receipt: Receipt, filters: Vec<UnsubscribeTarget> },
 }
 
-impl OnCommit {
+impl CommitAction {
     /// Returns the connection whose later packets must wait for this entry to commit, if any.
     pub(super) fn ordered_connection(&self) -> Option<ConnId> {
         match self {
-            OnCommit::Publish { conn, .. } | OnCommit::Qos0Publish { conn, .. } => Some(*conn),
-            OnCommit::Answer { receipt, .. }
-            | OnCommit::Release { receipt }
-            | OnCommit::Subscribe { receipt, .. }
-            | OnCommit::Unsubscribe { receipt, .. } => Some(receipt.conn()),
-            OnCommit::Silent | OnCommit::Tick | OnCommit::Report | OnCommit::Close { .. } => None,
-            OnCommit::Progress { .. }
-            | OnCommit::Attach { .. }
-            | OnCommit::Admin { .. }
-            | OnCommit::Retained { .. } => None,
+            CommitAction::Publish { conn, .. } | CommitAction::Qos0Publish { conn, .. } => Some(*conn),
+            CommitAction::Answer { receipt, .. }
+            | CommitAction::Release { receipt }
+            | CommitAction::Subscribe { receipt, .. }
+            | CommitAction::Unsubscribe { receipt, .. } => Some(receipt.conn()),
+            CommitAction::Silent | CommitAction::Tick | CommitAction::Report | CommitAction::Close { .. } => {
+                None
+            }
+            CommitAction::Progress { .. }
+            | CommitAction::Attach { .. }
+            | CommitAction::Admin { .. }
+            | CommitAction::Retained { .. } => None,
         }
     }
 }

@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 const SWEEP_WORK: u64 = 8_192;
 
 #[derive(Debug, Default)]
-pub(super) struct ExpirySearch {
+pub(super) struct ExpiredMessageSweep {
     cursors: BTreeMap<ShardId, ExpiryCursor>,
 }
 
-impl ExpirySearch {
+impl ExpiredMessageSweep {
     /// Continues the search in the shards that this node leads, each given with its current time. Returns
     /// the entries to propose.
     pub(super) fn sweep<'a>(

@@ -8,7 +8,7 @@ use crate::gateway::Gateway;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::outbound::retained_barrier::CleanSessionCursor;
 use crate::message::Message;
-use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
+use crate::shard::retained_cursors::{DestinationQueue, RetainedCursors};
 use crate::shard::session::Subscription;
 use crate::shard::{GatewayId, ShardState, SideEffect};
 use crate::topic::{TopicFilter, TopicName};
@@ -19,7 +19,7 @@ use std::rc::Rc;
 #[derive(Debug, Default)]
 pub(super) struct LocalRetainedCursors {
     cursors: RetainedCursors,
-    subscribers: BTreeMap<CursorTarget, RetainedSubscriber>,
+    subscribers: BTreeMap<DestinationQueue, RetainedSubscriber>,
     last_tag: u64,
 }
 
@@ -130,6 +130,6 @@ impl RetainedSubscriber {
     }
 }
 
-fn reader(tag: u64) -> CursorTarget {
-    CursorTarget::Clean(GatewayId::default(), tag)
+fn reader(tag: u64) -> DestinationQueue {
+    DestinationQueue::Clean(GatewayId::default(), tag)
 }

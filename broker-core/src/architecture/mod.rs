@@ -26,7 +26,7 @@ use crate::api::{DiskSpace, Output};
 use crate::base::ids::{NodeId, ShardId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::extension::RoutingOptions;
-use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
+use crate::gateway::{ClientIntent, Gateway, LedShardTotals};
 use crate::membership::{ClusterMetadata, MemberChange};
 use crate::message::Message;
 use crate::shard::ShardState;
@@ -127,7 +127,7 @@ pub trait Architecture {
     fn release(&mut self, _out: &mut Vec<Output>, _gateway: &mut Gateway) {}
 
     /// Returns the totals of the shards that this node leads, for the `$SYS` statistics.
-    fn led(&self) -> LeaderTotals;
+    fn led(&self) -> LedShardTotals;
 
     /// Returns the state machines of the shards that this node leads.
     fn led_states(&self) -> Vec<&ShardState> {

@@ -4,13 +4,13 @@ use crate::base::time::{CLOCK_TOLERANCE, CORRECTION_WINDOW, ClockOffset, Instant
 
 /// The first reading of the wall clock after a restart, and a shard's clock offset from before the restart.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StartupClock {
+pub(super) struct StartupClockReading {
     pub(super) started_at: Instant,
     pub(super) first_wall: WallTime,
     pub(super) recorded: ClockOffset,
 }
 
-impl StartupClock {
+impl StartupClockReading {
     /// The shard time if the wall clock, which reads `wall`, is right now and was right before the restart.
     pub(super) fn time_by_wall(self, wall: WallTime) -> WallTime {
         self.recorded.time(wall)

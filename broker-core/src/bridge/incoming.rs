@@ -9,7 +9,7 @@ use crate::codec::packet::Publish;
 use crate::codec::{Packet, PublishHead, ReasonCode, Version};
 use crate::gateway::inbound::publish::validate_message;
 use crate::ids::PacketId;
-use crate::message::copy_detector::CopyArrival;
+use crate::message::copy_detector::RetainedCopyTiming;
 use crate::message::marks::ResendReason;
 use crate::message::{BRIDGE_ID_PREFIX, DisallowedCharacter};
 use bytes::Bytes;
@@ -111,15 +111,17 @@ impl IncomingRelay {
     }
 
     /// Marks a translated message that a subscription has fetched.
-    fn mark_copy(&mut self, publish: &mut Publish, arrival: CopyArrival, ends: &RelayEndpoints<'_>) {
+    fn mark_copy(&mut self, publish: &mut Publish, arrival: RetainedCopyTiming, ends: &RelayEndpoints<'_>) {
         let resent = match arrival {
-            CopyArrival::Repeated(repetition) => return repetition.mark(&mut publish.properties),
-            CopyArrival::Late => ResendReason::Possibly,
-            CopyArrival::InBurst if ends.config.retain && map(&ends.config.outgoing, publish).is_some() => {
+            RetainedCopyTiming::Repeated(repetition) => return repetition.mark(&mut publish.properties),
+            RetainedCopyTiming::Late => ResendReason::Possibly,
+            RetainedCopyTiming::InBurst
+                if ends.config.retain && map(&ends.config.outgoing, publish).is_some() =>
+            {
                 self.echoes.push((publish.topic.clone(), publish.payload.clone()));
                 ResendReason::echo(ends.confirmed_at, ends.now)
             }
-            CopyArrival::InBurst => ResendReason::Copy,
+            RetainedCopyTiming::InBurst => ResendReason::Copy,
         };
         resent.mark(&mut publish.properties);
     }

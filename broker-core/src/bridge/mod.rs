@@ -38,7 +38,7 @@ use crate::ids::{ConnId, NodeId};
 use crate::message::{BRIDGE_ID_PREFIX, dead_letters};
 use context::{BridgeContext, ID_RANGE, SharedBridgeState};
 use members::MemberReport;
-use port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
+use port::{ConfiguredBridge, SocketCommand, SocketEvent, SocketId};
 use runner::BridgeRunner;
 use status::{BridgeState, BridgeStatus};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Bridges {
     runners: Vec<BridgeRunner>,
     /// The configuration that the next turn applies.
-    pending: Option<Vec<BridgeEntry>>,
+    pending: Option<Vec<ConfiguredBridge>>,
     /// Whether the node has ever had a bridge. Outputs and responses can still arrive for a removed bridge.
     is_used: bool,
     /// Seeds the jitter of the backoffs.
@@ -64,7 +64,7 @@ impl Bridges {
     }
 
     /// Sets the configuration, which takes effect in the next turn.
-    pub(crate) fn reconfigure(&mut self, entries: Vec<BridgeEntry>) {
+    pub(crate) fn reconfigure(&mut self, entries: Vec<ConfiguredBridge>) {
         self.is_used |= !entries.is_empty();
         self.pending = self.is_used.then_some(entries);
     }
@@ -201,9 +201,14 @@ impl Bridges {
 }
 
 /// Restarts the bridges whose configuration has changed (a new key), and stops those not in `entries`.
-fn apply(runners: &mut Vec<BridgeRunner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &mut BridgeContext<'_>) {
+fn apply(
+    runners: &mut Vec<BridgeRunner>,
+    entries: Vec<ConfiguredBridge>,
+    rng: &Rng,
+    cx: &mut BridgeContext<'_>,
+) {
     let mut former = std::mem::take(runners);
-    for BridgeEntry { key, config, may_differ } in entries {
+    for ConfiguredBridge { key, config, may_differ } in entries {
         let old = former.extract_if(.., |runner| runner.config.name == config.name).next();
         let rng = rng.fork(&config.name);
         let mut runner = BridgeRunner::new(key, config, rng);

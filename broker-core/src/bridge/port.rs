@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// One bridge of a node's configuration.
 #[derive(Clone, Debug)]
-pub struct BridgeEntry {
+pub struct ConfiguredBridge {
     /// Identifies this version of the bridge, including its credentials. A new key restarts the bridge.
     pub key: usize,
     /// The settings.
@@ -38,7 +38,7 @@ pub enum SocketEvent {
 pub enum SocketCommand {
     /// Opens the connection. The core enforces the timeout.
     Dial {
-        /// The [key](BridgeEntry::key) of the bridge.
+        /// The [key](ConfiguredBridge::key) of the bridge.
         bridge: usize,
         /// The index among that bridge's addresses.
         address: usize,

@@ -34,7 +34,7 @@ pub(super) struct RetainedRepair {
     /// The keys of `topics` whose latest retained QoS 0 message was a deletion.
     deleted: BTreeSet<ByteString>,
     /// The pending checks by due time and topic.
-    checks: BTreeMap<(Instant, ByteString), RetainedCheck>,
+    checks: BTreeMap<(Instant, ByteString), StalenessCheck>,
     bytes: usize,
 }
 
@@ -52,7 +52,7 @@ enum StaleReason {
 }
 
 #[derive(Debug)]
-struct RetainedCheck {
+struct StalenessCheck {
     suspicion: StaleReason,
     shard: ShardId,
     /// A replica has applied the message once the bridge's queue in `shard` has reached this position.
@@ -80,7 +80,7 @@ impl RetainedRepair {
                     _ => None,
                 };
                 let suspicion = StaleReason::Overtaken { empty_from };
-                let check = RetainedCheck { suspicion, shard, queued_upto };
+                let check = StalenessCheck { suspicion, shard, queued_upto };
                 self.checks.insert((*check_at.insert(cx.now + CHECK_DELAY), topic()), check);
             }
         } else if !is_queued && self.bytes < BYTES_MAX {
@@ -108,7 +108,8 @@ impl RetainedRepair {
         let shard = cx.routing.admin().placement().topic_shard(&TopicName::of_parsed(topic.clone()));
         let suspicion = StaleReason::Echo(crc32c::crc32c(payload));
         self.topics.insert(topic.clone(), Some(at));
-        self.checks.insert((at, topic), RetainedCheck { suspicion, shard, queued_upto: QueuePos::default() });
+        self.checks
+            .insert((at, topic), StalenessCheck { suspicion, shard, queued_upto: QueuePos::default() });
     }
 
     /// Cancels the pending check of `topic`, because a newer message has replaced the forwarded one.

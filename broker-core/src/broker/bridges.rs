@@ -5,7 +5,7 @@ use crate::api::{Broker, Output};
 use crate::bridge::Bridges;
 use crate::bridge::config::BridgeConfig;
 use crate::bridge::members::MemberReport;
-use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
+use crate::bridge::port::{ConfiguredBridge, SocketCommand, SocketEvent, SocketId};
 use crate::bridge::status::BridgeStatus;
 use crate::ids::{ConnId, NodeId};
 use crate::wal::DataDirId;
@@ -24,7 +24,7 @@ impl<'n> BridgeHandle<'n> {
     /// `data`.
     pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataDirId) {
         self.0.bridges = Bridges::new(data.0);
-        let entry = |(key, config)| BridgeEntry { key, config, may_differ: false };
+        let entry = |(key, config)| ConfiguredBridge { key, config, may_differ: false };
         self.0.bridges.reconfigure(bridges.into_iter().enumerate().map(entry).collect());
         if self.0.routing.metadata().is_none() {
             self.0.gateway.admission.set_site(data.0);
@@ -41,7 +41,7 @@ impl<'n> BridgeHandle<'n> {
     /// undisturbed. With a new key it reconnects, and keeps its queue and counters. A bridge that `entries`
     /// lack stops, and its session remains.
     #[doc(hidden)]
-    pub fn reconfigure(&mut self, entries: Vec<BridgeEntry>) {
+    pub fn reconfigure(&mut self, entries: Vec<ConfiguredBridge>) {
         self.0.bridges.reconfigure(entries);
     }
 

@@ -15,7 +15,8 @@ use crate::shard::ShardState;
 pub use crate::shard::stuck_messages::{QueuedMessageId, StuckMessage};
 use crate::topic::TopicFilter;
 pub use crate::view::entries::{
-    ClientEntry, GroupEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectEntry, SessionEntry,
+    ClientEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectCandidate, SessionEntry,
+    SharedGroupEntry,
 };
 use crate::view::{ClientView, NodeView};
 
@@ -54,7 +55,7 @@ impl<'n> NodeBrowser<'n> {
     }
 
     /// The connected clients, except those whose connections are about to close.
-    pub fn redirectable(&self) -> impl Iterator<Item = RedirectEntry<'n>> + use<'n> {
+    pub fn redirectable(&self) -> impl Iterator<Item = RedirectCandidate<'n>> + use<'n> {
         self.gateway.conns.redirect_entries()
     }
 
@@ -82,7 +83,7 @@ impl<'n> NodeBrowser<'n> {
     }
 
     /// The shared subscriptions. Each is listed by the leader of only one shard.
-    pub fn groups(&self) -> impl Iterator<Item = GroupEntry<'n>> {
+    pub fn groups(&self) -> impl Iterator<Item = SharedGroupEntry<'n>> {
         self.shards.iter().flat_map(|&(state, _)| state.group_entries())
     }
 

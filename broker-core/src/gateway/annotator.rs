@@ -7,7 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::USER_PROPERTIES_MAX;
 use crate::codec::packet::{ConnAck, Connect, PublishProperties, QoS, Version};
-use crate::message::annotation::{ARRIVAL_PROPERTY, Annotation};
+use crate::message::annotation::{ARRIVAL_PROPERTY, ArrivalStamp};
 use crate::message::marks::ResendReason;
 use crate::message::{Message, origin_time};
 use crate::topic::TopicFilter;
@@ -114,7 +114,8 @@ impl ArrivalTimeAnnotator {
         // A shard compares the time at which an echo has arrived here with the time of this site's last write.
         let is_echo = matches!(ResendReason::of(&message.properties), Some(ResendReason::Echo { .. }));
         if !is_echo {
-            message.annotate(Annotation { arrived_at: Some(arrived_at), queues_qos0: message.queues_qos0() });
+            message
+                .annotate(ArrivalStamp { arrived_at: Some(arrived_at), queues_qos0: message.queues_qos0() });
             if message.retain {
                 message.mark_origin_time();
             }
@@ -191,7 +192,7 @@ impl ArrivalTimeAnnotator {
     fn annotate(&self, message: &mut Message, arrived_at: Option<WallTime>) {
         let Some(options) = &self.options else { return };
         let queues_qos0 = options.queue_qos0.iter().any(|filter| filter.matches(&message.topic));
-        message.annotate(Annotation { arrived_at, queues_qos0 });
+        message.annotate(ArrivalStamp { arrived_at, queues_qos0 });
     }
 
     /// Raises the QoS of a message that [`MessageOptions::upgrade_qos0`] selects.

@@ -34,7 +34,7 @@ pub(crate) struct ClientHandle<'g> {
     pub(super) id: ConnId,
     pub(super) conn: &'g mut Conn,
     pub(super) limits: &'g Limits,
-    pub(super) shared: &'g mut SharedState,
+    pub(super) shared: &'g mut SharedGatewayState,
 }
 
 impl ClientHandle<'_> {
@@ -132,7 +132,7 @@ impl ClientHandle<'_> {
 
     /// Passes the buffered bytes to the driver.
     pub(super) fn flush(&mut self) {
-        let ClientHandle { id, conn, shared: SharedState { turn, .. }, .. } = self;
+        let ClientHandle { id, conn, shared: SharedGatewayState { turn, .. }, .. } = self;
         turn.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
         for bytes in conn.send_buffer.take() {
             conn.counters.bytes_sent += bytes.len() as u64;
@@ -189,7 +189,7 @@ impl ClientHandle<'_> {
 
 /// The options and work queues that all connections share, which stay accessible while one is borrowed.
 #[derive(Debug)]
-pub(super) struct SharedState {
+pub(super) struct SharedGatewayState {
     pub(super) id_ranges: PacketIdRanges,
     /// Whether clients may subscribe to filters that are wider than their read permissions.
     pub(super) wide_subscriptions: bool,
@@ -223,9 +223,9 @@ pub(super) struct SharedState {
     pub(super) suspects: BTreeSet<SessionId>,
 }
 
-impl SharedState {
+impl SharedGatewayState {
     pub(super) fn new(id_ranges: PacketIdRanges) -> Self {
-        SharedState {
+        SharedGatewayState {
             id_ranges,
             wide_subscriptions: false,
             refuses_control_characters: false,

@@ -18,10 +18,10 @@ use crate::base::ids::{PacketId, QueuePos, ShardId};
 use crate::base::lazy_box::{LazyBox, StaticEmpty};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
-use crate::gateway::inbound::bridge_state::BridgeCopies;
+use crate::gateway::inbound::bridge_state::InboundBridgeState;
 use crate::message::Message;
 use crate::shard::admin::record::Qos2Exchanges;
-use crate::shard::{FencingToken, Owner, SendPositions};
+use crate::shard::{FencingToken, SendPositions, SessionOwner};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,7 +50,7 @@ pub(crate) struct ConnectedClient {
     /// Its client identifier.
     pub client_id: ByteString,
     /// The user that the client has authenticated as.
-    pub(crate) user: LazyBox<Owner>,
+    pub(crate) user: LazyBox<SessionOwner>,
     /// Its session.
     pub session: FencingToken,
     /// Whether its session outlives the connection.
@@ -137,8 +137,8 @@ impl ConnectedClient {
     pub(super) fn trim_retained_credit(&mut self) {
         let credit = self.cold.retained_credit;
         // Keep the credit while messages are held for a SUBACK: they are not counted in the queues yet.
-        if credit != RetainedCredit::NONE && self.cold.suback_barrier.is_none() {
-            self.cold.retained_credit = RetainedCredit {
+        if credit != RetainedQueueAllowance::NONE && self.cold.suback_barrier.is_none() {
+            self.cold.retained_credit = RetainedQueueAllowance {
                 messages: credit.messages.min(self.queued_messages()),
                 bytes: credit.bytes.min(self.local_queue_bytes),
             };
@@ -148,8 +148,8 @@ impl ConnectedClient {
     /// Returns the user name, or `None` for an anonymous client.
     pub(crate) fn user_name(&self) -> Option<&ByteString> {
         match &*self.user {
-            Owner::User(name) => Some(name),
-            Owner::Anonymous => None,
+            SessionOwner::User(name) => Some(name),
+            SessionOwner::Anonymous => None,
         }
     }
 
@@ -236,7 +236,7 @@ pub(crate) struct ColdClientState {
     /// QoS 0 messages that wait for space in the send buffer.
     pub(crate) qos0_backlog: LazyBox<Qos0Backlog>,
     pub(crate) retained_barrier: LazyBox<RetainedBarrier>,
-    pub(crate) retained_credit: RetainedCredit,
+    pub(crate) retained_credit: RetainedQueueAllowance,
     pub(crate) suback_barrier: Option<Box<SubackBarrier>>,
     pub(crate) response_barrier: Option<Box<ResponseBarrier>>,
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
@@ -251,7 +251,7 @@ pub(crate) struct ColdClientState {
     /// The open QoS 2 exchanges of a session that was restored from a backup.
     pub(crate) restored: Option<Box<Qos2Exchanges>>,
     /// Set if the client is another broker's bridge, which sends its retained messages again.
-    pub(crate) bridge_copies: Option<Box<BridgeCopies>>,
+    pub(crate) bridge_copies: Option<Box<InboundBridgeState>>,
     /// The queue positions of the retransmitted messages, in the order in which they were sent.
     pub(crate) resent: LazyBox<Vec<(ShardId, QueuePos)>>,
     /// The negotiated `receive_max`, while the client is sent one message at a time.
@@ -269,7 +269,7 @@ impl StaticEmpty for ColdClientState {
         rate_limiter: LazyBox::empty(),
         qos0_backlog: LazyBox::empty(),
         retained_barrier: LazyBox::empty(),
-        retained_credit: RetainedCredit::NONE,
+        retained_credit: RetainedQueueAllowance::NONE,
         suback_barrier: None,
         response_barrier: None,
         refusals: LazyBox::empty(),
@@ -290,11 +290,11 @@ impl StaticEmpty for ColdClientState {
 /// limits until its backlog has shrunk, and neither they nor the live messages behind them are dropped. The
 /// retained limits cap that credit, which bounds a client that subscribes repeatedly without reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct RetainedCredit {
+pub(crate) struct RetainedQueueAllowance {
     messages: usize,
     bytes: u64,
 }
 
-impl RetainedCredit {
-    const NONE: Self = RetainedCredit { messages: 0, bytes: 0 };
+impl RetainedQueueAllowance {
+    const NONE: Self = RetainedQueueAllowance { messages: 0, bytes: 0 };
 }

@@ -15,7 +15,7 @@ use crate::codec::{ReasonCode, Version};
 use crate::message::{Message, is_internal};
 use crate::probe::ProbeEvent;
 use crate::replication::Receipt;
-use crate::shard::{FencingToken, Owner};
+use crate::shard::{FencingToken, SessionOwner};
 use crate::topic::TopicName;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(crate) struct ConnectionTable {
     /// The number of entries in `by_client_id` that are peer nodes.
     peers: usize,
     /// The most recent attaching connection for each client identifier and user.
-    attaching: BTreeMap<(ByteString, Owner), ConnId>,
+    attaching: BTreeMap<(ByteString, SessionOwner), ConnId>,
 }
 
 impl ConnectionTable {
@@ -171,8 +171,11 @@ impl ConnectionTable {
 
     /// Iterates over the connections with this client identifier that are waiting to be attached to
     /// their session, with the user of each.
-    pub(super) fn attaching_of(&self, client_id: &ByteString) -> impl Iterator<Item = (Owner, ConnId)> {
-        let all = self.attaching.range((client_id.clone(), Owner::Anonymous)..);
+    pub(super) fn attaching_of(
+        &self,
+        client_id: &ByteString,
+    ) -> impl Iterator<Item = (SessionOwner, ConnId)> {
+        let all = self.attaching.range((client_id.clone(), SessionOwner::Anonymous)..);
         all.take_while(move |((other, _), _)| other == client_id).map(|((_, user), id)| (user.clone(), *id))
     }
 
@@ -389,6 +392,6 @@ impl ConnectionTable {
 }
 
 /// Returns a connection's key in the `attaching` index.
-fn attaching_key(connect: &Connect) -> (ByteString, Owner) {
-    (connect.client_id.clone(), Owner::of(connect.user_name.as_ref()))
+fn attaching_key(connect: &Connect) -> (ByteString, SessionOwner) {
+    (connect.client_id.clone(), SessionOwner::of(connect.user_name.as_ref()))
 }

@@ -3,7 +3,7 @@
 use super::Gateway;
 use super::connection::ConnState;
 use super::stats::client_list::list_clients;
-use super::stats::counters::LeaderTotals;
+use super::stats::counters::LedShardTotals;
 use super::turn::LoopTurn;
 use crate::api::{Output, TimerKind};
 use crate::auth::{AuthRequest, ClientIdPolicy};
@@ -185,7 +185,7 @@ impl Gateway {
     }
 
     /// Builds the `$SYS/brokers/NODE` statistics, as one message for each value.
-    pub(crate) fn report(&self, totals: LeaderTotals) -> Vec<Message> {
+    pub(crate) fn report(&self, totals: LedShardTotals) -> Vec<Message> {
         self.sys.report(&self.conns, &self.shared, totals)
     }
 }

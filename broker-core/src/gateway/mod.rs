@@ -42,10 +42,10 @@ mod turn;
 pub(crate) use client::ClientHandle;
 pub use intent::ClientIntent;
 pub use outbound::delivery_cursor::PacketIdRanges;
-pub use stats::counters::LeaderTotals;
+pub use stats::counters::LedShardTotals;
 pub(crate) use turn::LoopTurn;
 
-use self::client::SharedState;
+use self::client::SharedGatewayState;
 use self::connection::{Conn, ConnState};
 use self::connection_table::ConnectionTable;
 use self::keep_alive::KeepAliveStatus;
@@ -67,7 +67,7 @@ use crate::shard::admin::record::Qos2Exchanges;
 #[derive(Debug)]
 pub struct Gateway {
     limits: Limits,
-    shared: SharedState,
+    shared: SharedGatewayState,
     pub(crate) conns: ConnectionTable,
     pub(crate) admission: ConnectAdmission,
     successors: QueuedReconnects,
@@ -84,7 +84,7 @@ impl Gateway {
     pub(crate) fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
         Gateway {
             limits,
-            shared: SharedState::new(id_ranges),
+            shared: SharedGatewayState::new(id_ranges),
             conns: ConnectionTable::default(),
             admission: ConnectAdmission::new(rng),
             successors: QueuedReconnects::default(),

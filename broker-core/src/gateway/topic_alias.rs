@@ -97,11 +97,11 @@ impl OutgoingAliases {
 }
 
 /// Applies a topic alias decision to a PUBLISH header.
-pub(crate) trait WithTopicEncoding {
+pub(crate) trait ApplyTopicAlias {
     fn with_topic_encoding(self, encoding: TopicEncoding) -> Self;
 }
 
-impl WithTopicEncoding for PublishHead<'_> {
+impl ApplyTopicAlias for PublishHead<'_> {
     fn with_topic_encoding(self, encoding: TopicEncoding) -> Self {
         match encoding {
             TopicEncoding::Plain => self,

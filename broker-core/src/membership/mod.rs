@@ -16,7 +16,8 @@ pub(crate) mod topic_sharding;
 mod xxh64;
 
 pub use metadata::{
-    ClusterMetadata, META, Member, MemberChange, MemberState, Refusal, ReplicaAssignment, ReplicaCountError,
+    ClusterMetadata, META, Member, MemberChange, MemberChangeError, MemberState, ReplicaAssignment,
+    ReplicaCountError,
 };
 pub use peer_hello::{FeatureLevels, IdentityMismatch, PeerHello};
 pub use ring::{NodeWeight, Ring, RingParams};

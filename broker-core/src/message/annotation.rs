@@ -23,7 +23,7 @@ const LOW_BITS: u32 = 31;
 
 /// The annotation of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Annotation {
+pub(crate) struct ArrivalStamp {
     /// The Unix time of arrival. A will message has none until it is published.
     pub(crate) arrived_at: Option<WallTime>,
     /// Whether durable sessions get the message through their queues even with QoS 0.
@@ -37,7 +37,7 @@ impl Message {
         Some(WallTime::from_millis(u64::from(high) << LOW_BITS | u64::from(low)))
     }
 
-    /// See [`Annotation::queues_qos0`].
+    /// See [`ArrivalStamp::queues_qos0`].
     pub(crate) fn queues_qos0(&self) -> bool {
         self.properties.message_expiry_s.is_some_and(|bits| bits & 1 == 1)
     }
@@ -52,7 +52,7 @@ impl Message {
     }
 
     /// Replaces the annotation. A time beyond the year 6400 does not fit, and becomes unknown.
-    pub(crate) fn annotate(&mut self, Annotation { arrived_at, queues_qos0 }: Annotation) {
+    pub(crate) fn annotate(&mut self, ArrivalStamp { arrived_at, queues_qos0 }: ArrivalStamp) {
         let millis = arrived_at.map(WallTime::as_millis);
         self.properties.message_expiry_s = Some((millis.unwrap_or(0) as u32) << 1 | u32::from(queues_qos0));
         self.properties.topic_alias =
@@ -62,13 +62,13 @@ impl Message {
 
 #[cfg(test)]
 mod tests {
-    use super::{Annotation, Message, QoS, WallTime};
+    use super::{ArrivalStamp, Message, QoS, WallTime};
     use crate::base::format;
     use crate::topic::TopicName;
 
     fn annotated(millis: Option<u64>, queues_qos0: bool) -> Message {
         let mut message = Message::new(TopicName::of_parsed("t".into()), "p".into(), QoS::AtMostOnce);
-        message.annotate(Annotation { arrived_at: millis.map(WallTime::from_millis), queues_qos0 });
+        message.annotate(ArrivalStamp { arrived_at: millis.map(WallTime::from_millis), queues_qos0 });
         message
     }
 

@@ -33,7 +33,7 @@ const TOPICS_MAX: usize = 1 << 20;
 
 /// When a presumed copy has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyArrival {
+pub(crate) enum RetainedCopyTiming {
     InBurst,
     Late,
     /// In the burst, after an equal message.
@@ -55,7 +55,7 @@ pub(crate) struct RetainedCopyDetector {
 struct RetainedFetch {
     filter: TopicFilter,
     since: Instant,
-    arrival: CopyArrival,
+    arrival: RetainedCopyTiming,
     /// The topics that have had a retained message, by their hashes.
     seen: BTreeMap<u64, PayloadHashes>,
 }
@@ -91,7 +91,7 @@ impl RetainedCopyDetector {
         self.expire(now);
         self.fetches.retain(|fetch| fetch.filter != *filter);
         let (filter, seen) = (filter.clone(), BTreeMap::new());
-        self.fetches.push(RetainedFetch { filter, since: now, arrival: CopyArrival::InBurst, seen });
+        self.fetches.push(RetainedFetch { filter, since: now, arrival: RetainedCopyTiming::InBurst, seen });
         (self.active_at, self.is_flow_controlled) = (now, true);
     }
 
@@ -109,7 +109,7 @@ impl RetainedCopyDetector {
         publish: &Publish,
         is_pipelined: bool,
         now: Instant,
-    ) -> Option<CopyArrival> {
+    ) -> Option<RetainedCopyTiming> {
         if is_pipelined {
             self.active_at = now;
         }
@@ -127,11 +127,11 @@ impl RetainedCopyDetector {
                     (arrival, is_first) = (Some(fetch.arrival), true);
                     break;
                 }
-                Entry::Occupied(mut seen) if fetch.arrival == CopyArrival::InBurst => {
+                Entry::Occupied(mut seen) if fetch.arrival == RetainedCopyTiming::InBurst => {
                     let repetition = seen.get_mut().advance(payload, self.expects_repetitions);
                     arrival = match self.expects_repetitions && seen.get().first == payload {
-                        true => Some(CopyArrival::InBurst),
-                        false => repetition.map(CopyArrival::Repeated).or(arrival),
+                        true => Some(RetainedCopyTiming::InBurst),
+                        false => repetition.map(RetainedCopyTiming::Repeated).or(arrival),
                     };
                 }
                 Entry::Occupied(_) => {}
@@ -149,7 +149,7 @@ impl RetainedCopyDetector {
         self.fetches.retain_mut(|fetch| {
             let age = now.saturating_since(fetch.since);
             if pause >= BURST_PAUSE || age >= BURST_MAX {
-                fetch.arrival = CopyArrival::Late;
+                fetch.arrival = RetainedCopyTiming::Late;
             }
             pause < FETCH_PAUSE && age < FETCH_MAX && fetch.seen.len() < TOPICS_MAX
         });

@@ -7,7 +7,7 @@
 //! The messages that an administrator has skipped in a client's queue are stored in the same way, with the
 //! name from [`store_of_session`] in place of `BRIDGE`.
 
-use super::annotation::Annotation;
+use super::annotation::ArrivalStamp;
 use super::{Message, expires_at, origin_time};
 use crate::base::format;
 use crate::base::time::WallTime;
@@ -66,7 +66,7 @@ impl DeadLetter {
         let (topic, publisher) = (TopicName::of_parsed(topic), ByteString::new());
         let mut message = Message { topic, payload, qos, retain, properties, publisher, expires_at };
         if arrived_at.is_some() {
-            message.annotate(Annotation { arrived_at, queues_qos0: false });
+            message.annotate(ArrivalStamp { arrived_at, queues_qos0: false });
         }
         DeadLetter { id, reason, message }
     }

@@ -188,7 +188,7 @@ impl fmt::Debug for RaftGroup {
 
 /// The claim that a Raft message makes about its sender's state in the message's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RaftClaim {
+pub enum SenderStateClaim {
     /// The sender has reached the term.
     Term,
     /// The sender has voted for itself.
@@ -201,21 +201,23 @@ pub enum RaftClaim {
 
 /// The term and the claim of an encoded message. `None` if the message claims nothing that must be
 /// durable, like a pre-vote.
-pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, RaftClaim)> {
+pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, SenderStateClaim)> {
     // Only the term of an append is read, because decoding would copy its entries.
     if let [_version, APPEND, fields @ ..] = message {
-        return postcard::from_bytes(fields).ok().map(|term| (term, RaftClaim::Term));
+        return postcard::from_bytes(fields).ok().map(|term| (term, SenderStateClaim::Term));
     }
     match RaftMessage::decode(message).ok()? {
-        RaftMessage::Campaign { pre: false, term, .. } => Some((term, RaftClaim::VoteRequest)),
-        RaftMessage::Vote { pre: false, granted: true, term, .. } => Some((term, RaftClaim::Vote)),
-        RaftMessage::Appended { term, index, refused: None, .. } => Some((term, RaftClaim::Stored(index))),
+        RaftMessage::Campaign { pre: false, term, .. } => Some((term, SenderStateClaim::VoteRequest)),
+        RaftMessage::Vote { pre: false, granted: true, term, .. } => Some((term, SenderStateClaim::Vote)),
+        RaftMessage::Appended { term, index, refused: None, .. } => {
+            Some((term, SenderStateClaim::Stored(index)))
+        }
         RaftMessage::Append { term, .. }
         | RaftMessage::Appended { term, .. }
         | RaftMessage::Heartbeat { term, .. }
         | RaftMessage::HeartbeatResponse { term, .. }
         | RaftMessage::TakeOver { term }
-        | RaftMessage::Piece { term, .. } => Some((term, RaftClaim::Term)),
+        | RaftMessage::Piece { term, .. } => Some((term, SenderStateClaim::Term)),
         RaftMessage::Campaign { .. }
         | RaftMessage::Vote { .. }
         | RaftMessage::PieceAck { .. }
@@ -225,7 +227,7 @@ pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, RaftClaim)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{CAMPAIGN, LogIndex, RaftClaim, RaftMessage, Term, claim_of};
+    use super::{CAMPAIGN, LogIndex, RaftMessage, SenderStateClaim, Term, claim_of};
     use crate::raft::message::LogPosition;
 
     #[test]
@@ -233,9 +235,9 @@ mod tests {
         let (term, position) = (Term(300), LogPosition::default());
         let append =
             RaftMessage::Append { term, previous: position, commit: LogIndex(1), entries: Vec::new() };
-        assert_eq!(claim_of(&append.encode()), Some((term, RaftClaim::Term)));
+        assert_eq!(claim_of(&append.encode()), Some((term, SenderStateClaim::Term)));
         let vote = |pre| RaftMessage::Vote { pre, term, granted: true, committed: position }.encode();
-        assert_eq!(claim_of(&vote(false)), Some((term, RaftClaim::Vote)));
+        assert_eq!(claim_of(&vote(false)), Some((term, SenderStateClaim::Vote)));
         assert_eq!(claim_of(&vote(true)), None);
         let campaign =
             RaftMessage::Campaign { pre: true, term, last: position, committed: position, transfer: false };

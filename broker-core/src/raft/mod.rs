@@ -38,7 +38,7 @@ mod validate;
 pub(crate) use disk_demand::FollowerDiskDemand;
 pub use group::RaftGroup;
 pub(crate) use inspect::claim_of;
-pub use inspect::{RaftClaim, RaftView};
+pub use inspect::{RaftView, SenderStateClaim};
 pub(crate) use message::{describe_message, is_heartbeat_response, is_ordered, replicated_entries};
 pub use setup::{CommittedItem, FormatValidator, GroupSetup, ProposeError, RaftRole, TICK};
 pub use validate::StepError;

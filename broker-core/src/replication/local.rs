@@ -139,7 +139,7 @@ pub struct WalWrite {
 
 /// The entry log of a standalone node, with its uncommitted proposals in order. `T` is context that
 /// the proposer attaches to a proposal and gets back on commit.
-pub struct LocalGroup<T> {
+pub struct StandaloneLog<T> {
     durability: Durability,
     last: Lsn,
     durable: Lsn,
@@ -159,11 +159,11 @@ pub struct LocalGroup<T> {
     durable_since: Instant,
 }
 
-impl<T> LocalGroup<T> {
+impl<T> StandaloneLog<T> {
     /// Creates a log that is synced and applied up to `last`, with `log_bytes` of records since the
     /// last snapshot.
     pub fn new(durability: Durability, last: Lsn, log_bytes: u64, now: Instant) -> Self {
-        LocalGroup {
+        StandaloneLog {
             durability,
             last,
             durable: last,
@@ -204,7 +204,7 @@ impl<T> LocalGroup<T> {
     /// without it.
     ///
     /// # Panics
-    /// If an earlier proposal has not been applied yet: see [`LocalGroup::is_settled`].
+    /// If an earlier proposal has not been applied yet: see [`StandaloneLog::is_settled`].
     pub(crate) fn propose_lazy(&mut self, entry: ShardEntry, on_commit: T) {
         assert!(self.is_settled(), "a lazy commit must not overtake an unapplied proposal");
         self.propose(entry, on_commit, false);
@@ -256,7 +256,7 @@ impl<T> LocalGroup<T> {
             .map(|proposal| (proposal.entry.as_ref().map(|entry| &entry.op), &proposal.on_commit))
     }
 
-    /// Replaces the commit action of the proposal at `place` in [`LocalGroup::pending`].
+    /// Replaces the commit action of the proposal at `place` in [`StandaloneLog::pending`].
     pub(crate) fn replace_on_commit(&mut self, place: usize, on_commit: T) {
         self.queue[place].on_commit = on_commit;
     }
@@ -324,12 +324,12 @@ impl<T> LocalGroup<T> {
         self.applied
     }
 
-    /// Bytes of records proposed since the last call of [`LocalGroup::reset_log_bytes`].
+    /// Bytes of records proposed since the last call of [`StandaloneLog::reset_log_bytes`].
     pub(crate) fn log_bytes(&self) -> u64 {
         self.log_bytes
     }
 
-    /// Bytes of records proposed since the last call of [`LocalGroup::take_write`].
+    /// Bytes of records proposed since the last call of [`StandaloneLog::take_write`].
     pub(crate) fn unwritten_bytes(&self) -> u64 {
         self.unwritten_bytes
     }
@@ -348,7 +348,7 @@ impl<T> LocalGroup<T> {
 #[cfg(test)]
 mod tests {
     use super::{
-        Durability, FeatureLevel, Instant, LocalGroup, Lsn, ShardEntry, WalRecord, decode, decode_as,
+        Durability, FeatureLevel, Instant, Lsn, ShardEntry, StandaloneLog, WalRecord, decode, decode_as,
         decode_entry, encode_entry,
     };
     use crate::base::format::tests::check_golden_bytes;
@@ -395,7 +395,7 @@ mod tests {
 
     #[test]
     fn lazy_entry_commits_without_waiting_for_fsync() {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
         group.propose_lazy(tick(1), "a");
         assert!(!group.is_settled());
         assert_eq!(group.next_commit().map(|commit| commit.on_commit), Some("a"));
@@ -411,7 +411,7 @@ mod tests {
 
     #[test]
     fn nothing_is_committed_before_it_is_on_disk() {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(4), 0, Instant::ZERO);
         group.propose(tick(1), "a", true);
         group.propose_barrier("b");
         let write = group.take_write(Instant::from_millis(1)).expect("a record to write");
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn async_durability_commits_immediately() {
-        let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), (), true);
         assert!(group.next_commit().is_some());
         assert!(group.take_write(Instant::ZERO).is_some());
@@ -437,7 +437,7 @@ mod tests {
 
     #[test]
     fn log_is_idle_once_synced_and_applied() {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 7, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(0), 7, Instant::ZERO);
         assert!(group.is_idle());
         group.propose(tick(1), (), false);
         let write = group.take_write(Instant::ZERO).expect("a record to write");
@@ -448,7 +448,7 @@ mod tests {
         group.reset_log_bytes();
         assert_eq!(group.log_bytes(), 0);
 
-        let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), (), false);
         assert!(group.next_commit().is_some() && !group.is_idle(), "the record is not written yet");
         let write = group.take_write(Instant::ZERO).expect("a record to write");
@@ -459,7 +459,7 @@ mod tests {
 
     #[test]
     fn write_is_urgent_if_any_of_its_entries_is() {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         let mut write = |urgent: &[bool]| {
             urgent.iter().for_each(|urgent| group.propose(tick(1), (), *urgent));
             group.take_write(Instant::ZERO).expect("a record to write").urgent
@@ -469,7 +469,7 @@ mod tests {
 
     #[test]
     fn barrier_makes_deferred_fsync_urgent() {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), "lazy", false);
         let lazy = group.take_write(Instant::ZERO).expect("a record to write");
         assert!(!lazy.urgent && !group.needs_urgent_sync());
@@ -486,7 +486,7 @@ mod tests {
         group.propose(tick(4), "lazy", false);
         assert!(!group.take_write(Instant::ZERO).expect("a record to write").urgent);
 
-        let mut group = LocalGroup::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Async, Lsn(0), 0, Instant::ZERO);
         group.propose(tick(1), "lazy", false);
         group.take_write(Instant::ZERO).expect("a record to write");
         group.propose_barrier("does not wait for the disk");

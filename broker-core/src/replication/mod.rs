@@ -9,7 +9,7 @@ pub mod receipt;
 pub mod replica;
 pub mod request_window;
 
-pub use local::LocalGroup;
+pub use local::StandaloneLog;
 pub use node_log::{NodeLog, NodeLogError};
 pub use receipt::{CommitProof, Receipt, ResponseKind};
 pub use replica::{HardState, LogEntry, PersistentReplica, SnapshotMeta};

@@ -3,7 +3,7 @@
 use super::admin::AdminOpResult;
 use super::entry::FencingToken;
 use super::request_id::GatewayId;
-use super::session::owner::Owner;
+use super::session::owner::SessionOwner;
 use super::shard_set::ShardSet;
 use crate::base::ids::{Offset, QueuePos, SessionId, ShardId};
 use crate::codec::ReasonCode;
@@ -90,7 +90,7 @@ pub enum ApplyResult {
     /// The session belongs to another user. Nothing changed.
     NotOwner {
         /// The session's owner.
-        owner: Owner,
+        owner: SessionOwner,
     },
     /// The result of an administrator's operation.
     Admin(AdminOpResult),

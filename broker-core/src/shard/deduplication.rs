@@ -5,7 +5,7 @@
 //! and these requests form its *stream*.
 
 use super::apply_result::{ApplyResult, CachedResponse};
-use super::request_id::{GatewayId, Producer, SequenceStamp};
+use super::request_id::{GatewayId, RequestSender, SequenceStamp};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// The request streams of all producers of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct DedupTable {
-    streams: BTreeMap<Producer, DedupState>,
+    streams: BTreeMap<RequestSender, DedupState>,
     /// For each node, the newest gateway ID that has sent a request or was dropped. A node takes a
     /// higher ID after a restart or lost lease. Only a higher ID may start a new request stream, so
     /// a dropped gateway stays fenced.
@@ -47,17 +47,17 @@ impl DedupTable {
             return match stamp.producer {
                 // Unlike a gateway, a shard is never replaced or dropped, so its first request
                 // always starts a stream.
-                Producer::Shard(_) if stamp.sequence == 1 => SequenceCheck::Next,
-                Producer::Shard(_) => SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 }),
-                Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
+                RequestSender::Shard(_) if stamp.sequence == 1 => SequenceCheck::Next,
+                RequestSender::Shard(_) => SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 }),
+                RequestSender::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
                     SequenceCheck::First(gateway)
                 }
                 // The first request was lost, for example because it arrived between two terms of
                 // this leader. The gateway still has that request, and no lease has expired.
-                Producer::Gateway(gateway) if stamp.answered <= 1 && self.is_newer(gateway) => {
+                RequestSender::Gateway(gateway) if stamp.answered <= 1 && self.is_newer(gateway) => {
                     SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 })
                 }
-                Producer::Gateway(_) => SequenceCheck::Skip(ApplyResult::UnknownProducer),
+                RequestSender::Gateway(_) => SequenceCheck::Skip(ApplyResult::UnknownProducer),
             };
         };
         let next = stream.last + 1;
@@ -75,13 +75,13 @@ impl DedupTable {
     /// received.
     pub(super) fn applied(&mut self, stamp: SequenceStamp, cached: CachedResponse) {
         // A stream starts at sequence number 1.
-        if let (Producer::Gateway(gateway), 1) = (stamp.producer, stamp.sequence) {
+        if let (RequestSender::Gateway(gateway), 1) = (stamp.producer, stamp.sequence) {
             let newest = self.newest.entry(gateway.node).or_insert(gateway);
             *newest = gateway.max(*newest);
         }
         let stream = self.streams.entry(stamp.producer).or_default();
         stream.last = stamp.sequence;
-        if matches!(stamp.producer, Producer::Shard(_)) {
+        if matches!(stamp.producer, RequestSender::Shard(_)) {
             // Cache no response if the sender is another shard, because it is only told the last
             // applied sequence number.
             return;
@@ -104,12 +104,12 @@ impl DedupTable {
 
     /// The sequence number of the last applied request from `producer` (a gateway or another
     /// shard), or 0 if there is none.
-    pub(super) fn last_sequence(&self, producer: Producer) -> u64 {
+    pub(super) fn last_sequence(&self, producer: RequestSender) -> u64 {
         self.streams.get(&producer).map_or(0, |stream| stream.last)
     }
 
     /// The cached response to a request, if any.
-    pub(super) fn response(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
+    pub(super) fn response(&self, producer: RequestSender, sequence: u64) -> Option<&CachedResponse> {
         self.streams.get(&producer)?.response(sequence)
     }
 
@@ -138,7 +138,8 @@ impl DedupState {
 #[cfg(test)]
 mod tests {
     use super::{
-        ApplyResult, CachedResponse, DedupTable, GatewayId, NodeId, Producer, SequenceCheck, SequenceStamp,
+        ApplyResult, CachedResponse, DedupTable, GatewayId, NodeId, RequestSender, SequenceCheck,
+        SequenceStamp,
     };
 
     fn gateway(boot_epoch: u64, generation: u32) -> GatewayId {
@@ -146,7 +147,7 @@ mod tests {
     }
 
     fn stamp(gateway: GatewayId, sequence: u64, answered: u64) -> SequenceStamp {
-        SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered }
+        SequenceStamp { producer: RequestSender::Gateway(gateway), sequence, answered }
     }
 
     fn response(expected: u64) -> CachedResponse {
@@ -172,7 +173,7 @@ mod tests {
             SequenceCheck::Skip(ApplyResult::AnsweredBefore)
         );
         assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(response(102).verdict));
-        assert_eq!(streams.last_sequence(Producer::Gateway(first)), 3);
+        assert_eq!(streams.last_sequence(RequestSender::Gateway(first)), 3);
     }
 
     #[test]
@@ -198,7 +199,7 @@ mod tests {
         let (mut streams, first) = (DedupTable::default(), gateway(1, 0));
         streams.applied(stamp(first, 1, u64::MAX), response(101));
         assert!(
-            streams.response(Producer::Gateway(first), 1).is_some(),
+            streams.response(RequestSender::Gateway(first), 1).is_some(),
             "the response to the current request stays cached"
         );
     }

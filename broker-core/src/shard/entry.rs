@@ -11,7 +11,7 @@ pub use super::request_id::FencingToken;
 use super::request_id::{GatewayId, SequenceStamp, UnloggedPublishId};
 use super::retained_op::RetainedOp;
 use super::session::migration::MigrationChunk;
-use super::session::owner::{Owner, OwnerClaim};
+use super::session::owner::{OwnerClaim, SessionOwner};
 use super::session::read_rules::ReadRules;
 use super::suspension_op::SuspensionOp;
 use crate::base::feature_level::FeatureLevel;
@@ -154,7 +154,7 @@ pub enum Op {
         /// The session and its current connection.
         session: FencingToken,
         /// The connected user.
-        user: Owner,
+        user: SessionOwner,
     },
     /// Records the offset between a standalone node's wall clock and the shard's expiry clock, from
     /// which the node computes its downtime after a restart. A cluster member writes the offset to
@@ -166,7 +166,7 @@ pub enum Op {
         /// The client identifier.
         client_id: ByteString,
         /// The user to whom the session belongs.
-        user: Owner,
+        user: SessionOwner,
         /// The session expiry interval, in seconds.
         expiry_s: u32,
         /// The migrated session state.
@@ -327,7 +327,7 @@ pub struct AttachOp {
     /// The will message, if any.
     pub will: Option<StoredWill>,
     /// The delivery state of the connection being taken over, as far as the proposer knows it.
-    pub old: OldConnection,
+    pub old: TakeoverDeliveryState,
     /// The condition on the session's latest connection that must hold for this connection to be
     /// accepted.
     pub expected: AttachPrecondition,
@@ -348,7 +348,7 @@ pub enum AttachPrecondition {
 
 /// The delivery state of a connection that is being taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OldConnection {
+pub enum TakeoverDeliveryState {
     /// The delivery state is unknown, for example because the old connection is on another node or
     /// does not exist.
     Unknown,

@@ -44,14 +44,14 @@ pub use apply_result::{ApplyResult, CachedResponse, SideEffect};
 pub use clean_queue::{CleanQueueEntry, CleanSessionQueue};
 pub use cross_shard::CrossShardOp;
 pub use entry::{
-    AttachOp, AttachPrecondition, DeliveryStep, DetachOp, OldConnection, Op, PublishOp, QueueLimits,
-    SendPositions, ShardEntry,
+    AttachOp, AttachPrecondition, DeliveryStep, DetachOp, Op, PublishOp, QueueLimits, SendPositions,
+    ShardEntry, TakeoverDeliveryState,
 };
 pub(crate) use publisher_fencing::PublisherFencing;
-pub use request_id::{FencingToken, GatewayId, Producer, SequenceStamp, UnloggedPublishId};
+pub use request_id::{FencingToken, GatewayId, RequestSender, SequenceStamp, UnloggedPublishId};
 pub use session::SessionRecord;
 pub use session::migration::MigrationChunk;
-pub use session::owner::{Owner, OwnerClaim};
+pub use session::owner::{OwnerClaim, SessionOwner};
 pub use session::read_rules::ReadRules;
 pub use session_state::SessionShardState;
 pub use shard_set::ShardSet;

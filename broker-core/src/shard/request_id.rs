@@ -45,28 +45,28 @@ pub struct UnloggedPublishId {
 
 /// The sender of a stream of sequenced requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Producer {
+pub enum RequestSender {
     /// A gateway.
     Gateway(GatewayId),
     /// Another shard, acting for its sessions.
     Shard(ShardId),
 }
 
-impl Producer {
+impl RequestSender {
     /// The gateway's ID, if the producer is a gateway.
     pub fn gateway(self) -> Option<GatewayId> {
         match self {
-            Producer::Gateway(gateway) => Some(gateway),
-            Producer::Shard(_) => None,
+            RequestSender::Gateway(gateway) => Some(gateway),
+            RequestSender::Shard(_) => None,
         }
     }
 }
 
-impl fmt::Display for Producer {
+impl fmt::Display for RequestSender {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Producer::Gateway(gateway) => write!(f, "gateway {gateway}"),
-            Producer::Shard(shard) => write!(f, "shard {shard}"),
+            RequestSender::Gateway(gateway) => write!(f, "gateway {gateway}"),
+            RequestSender::Shard(shard) => write!(f, "shard {shard}"),
         }
     }
 }
@@ -75,7 +75,7 @@ impl fmt::Display for Producer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceStamp {
     /// The sender.
-    pub producer: Producer,
+    pub producer: RequestSender,
     /// The sequence number, starting at 1 and without gaps.
     pub sequence: u64,
     /// The sender has received the responses to all its requests with a lower sequence number, so

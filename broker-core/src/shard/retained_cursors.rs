@@ -32,7 +32,7 @@ const BATCH_TOPICS: usize = 8 * BATCH_MESSAGES;
 
 /// The queue into which a cursor's messages go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum CursorTarget {
+pub(crate) enum DestinationQueue {
     Session(SessionId),
     /// One subscription of a clean session, by its gateway and tag.
     Clean(GatewayId, u64),
@@ -65,7 +65,7 @@ impl RetainedCursor {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct TargetCursors {
+pub(super) struct CursorsOfQueue {
     /// The open cursors, oldest first.
     cursors: Vec<RetainedCursor>,
     /// The position after the last retained message in a session's queue.
@@ -122,19 +122,19 @@ impl RetainedSource<'_> {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RetainedCursors {
     /// A session stays here after its last batch, until its gateway has sent that batch.
-    readers: SharedMap<CursorTarget, TargetCursors>,
+    readers: SharedMap<DestinationQueue, CursorsOfQueue>,
     /// For each message that was taken early, the newest cursor at that time. All cursors up to that one skip
     /// the message, so that one entry serves any number of subscribers.
     taken_early: SharedMap<Offset, u64>,
     /// The number of the newest cursor.
     opened: u64,
     /// An index of the cursors' filters.
-    routes: SubscriptionTrie<CursorTarget, ()>,
+    routes: SubscriptionTrie<DestinationQueue, ()>,
 }
 
 impl RetainedCursors {
     pub(super) fn from_parts(
-        readers: SharedMap<CursorTarget, TargetCursors>,
+        readers: SharedMap<DestinationQueue, CursorsOfQueue>,
         taken_early: SharedMap<Offset, u64>,
         opened: u64,
     ) -> Self {
@@ -148,7 +148,9 @@ impl RetainedCursors {
     }
 
     /// The fields, in snapshot order.
-    pub(super) fn parts(&self) -> (&SharedMap<CursorTarget, TargetCursors>, &SharedMap<Offset, u64>, u64) {
+    pub(super) fn parts(
+        &self,
+    ) -> (&SharedMap<DestinationQueue, CursorsOfQueue>, &SharedMap<Offset, u64>, u64) {
         (&self.readers, &self.taken_early, self.opened)
     }
 
@@ -157,21 +159,22 @@ impl RetainedCursors {
         self.routes.is_empty()
     }
 
-    pub(crate) fn has_cursor(&self, reader: CursorTarget) -> bool {
+    pub(crate) fn has_cursor(&self, reader: DestinationQueue) -> bool {
         self.readers.get(&reader).is_some_and(|state| !state.cursors.is_empty())
     }
 
-    pub(super) fn readers(&self) -> impl Iterator<Item = CursorTarget> {
+    pub(super) fn readers(&self) -> impl Iterator<Item = DestinationQueue> {
         self.readers.iter().map(|(reader, _)| *reader)
     }
 
     /// The position after the last retained message in the session's queue. `None` once all are sent.
     pub(super) fn end(&self, session: SessionId) -> Option<QueuePos> {
-        self.readers.get(&CursorTarget::Session(session)).map(|state| state.end)
+        self.readers.get(&DestinationQueue::Session(session)).map(|state| state.end)
     }
 
     pub(super) fn set_end(&mut self, session: SessionId, end: QueuePos) {
-        self.readers.get_or_insert_with(&CursorTarget::Session(session), TargetCursors::default).end = end;
+        self.readers.get_or_insert_with(&DestinationQueue::Session(session), CursorsOfQueue::default).end =
+            end;
     }
 
     /// Opens a cursor through the messages that `source` holds now.
@@ -180,7 +183,7 @@ impl RetainedCursors {
     /// topics are reached, and the newest, which covers those in between.
     pub(crate) fn open(
         &mut self,
-        reader: CursorTarget,
+        reader: DestinationQueue,
         filter: &TopicFilter,
         subscription: Option<Subscription>,
         source: RetainedSource<'_>,
@@ -188,7 +191,7 @@ impl RetainedCursors {
         marker!(RetainedCursorOpened);
         self.opened += 1;
         self.routes.insert(filter, reader, ());
-        let cursors = &mut self.readers.get_or_insert_with(&reader, TargetCursors::default).cursors;
+        let cursors = &mut self.readers.get_or_insert_with(&reader, CursorsOfQueue::default).cursors;
         let options = subscription.map(|it| it.options);
         let is_repeated =
             |it: &RetainedCursor| it.filter == *filter && it.subscription.map(|it| it.options) == options;
@@ -203,7 +206,7 @@ impl RetainedCursors {
     /// that cursor's subscription. The batch may be empty although more follow.
     pub(crate) fn next_batch(
         &mut self,
-        reader: CursorTarget,
+        reader: DestinationQueue,
         messages_max: usize,
         source: RetainedSource<'_>,
     ) -> (Vec<Offset>, Option<Subscription>) {
@@ -225,7 +228,7 @@ impl RetainedCursors {
         &self,
         topic: &TopicName,
         offset: Offset,
-    ) -> Vec<(CursorTarget, Option<Subscription>)> {
+    ) -> Vec<(DestinationQueue, Option<Subscription>)> {
         let (mut readers, mut pending) = (Vec::new(), Vec::new());
         self.routes.for_each_match(topic, |reader, ()| readers.push(*reader));
         readers.sort_unstable();
@@ -245,7 +248,7 @@ impl RetainedCursors {
         &mut self,
         topic: &TopicName,
         offset: Offset,
-    ) -> Vec<(CursorTarget, Option<Subscription>)> {
+    ) -> Vec<(DestinationQueue, Option<Subscription>)> {
         let pending = self.pending(topic, offset);
         if !pending.is_empty() {
             self.taken_early.insert(offset, self.opened);
@@ -260,25 +263,24 @@ impl RetainedCursors {
 
     /// Closes the cursors of a subscription that has ended. \[MQTT-3.10.4-2\]
     pub(super) fn unsubscribe(&mut self, session: SessionId, filter: &TopicFilter) {
-        self.close(CursorTarget::Session(session), &|cursor| cursor.filter == *filter);
+        self.close(DestinationQueue::Session(session), &|cursor| cursor.filter == *filter);
     }
 
-    pub(crate) fn remove(&mut self, reader: CursorTarget) {
+    pub(crate) fn remove(&mut self, reader: DestinationQueue) {
         self.close(reader, &|_| true);
         self.readers.remove(&reader);
     }
 
     /// Removes the readers of the gateway ID `lost` and of the earlier IDs of its node.
     pub(super) fn remove_gateway(&mut self, lost: GatewayId) {
-        let is_lost =
-            |it: &CursorTarget| matches!(it, CursorTarget::Clean(gateway, _) if gateway.is_covered_by(lost));
+        let is_lost = |it: &DestinationQueue| matches!(it, DestinationQueue::Clean(gateway, _) if gateway.is_covered_by(lost));
         for reader in self.readers().filter(is_lost).collect::<Vec<_>>() {
             self.remove(reader);
         }
     }
 
-    fn close(&mut self, reader: CursorTarget, selects: &dyn Fn(&RetainedCursor) -> bool) {
-        let Some(TargetCursors { cursors, .. }) = self.readers.get_mut(&reader) else { return };
+    fn close(&mut self, reader: DestinationQueue, selects: &dyn Fn(&RetainedCursor) -> bool) {
+        let Some(CursorsOfQueue { cursors, .. }) = self.readers.get_mut(&reader) else { return };
         for closed in cursors.extract_if(.., |cursor| selects(cursor)).collect::<Vec<_>>() {
             if cursors.iter().all(|cursor| cursor.filter != closed.filter) {
                 self.routes.remove(&closed.filter, &reader);
@@ -293,8 +295,8 @@ impl RetainedCursors {
 #[cfg(test)]
 mod tests {
     use super::{
-        CursorTarget, GatewayId, Offset, QueuePos, RetainedCursor, RetainedTopics, SessionId, TargetCursors,
-        TopicFilter, TopicName,
+        CursorsOfQueue, DestinationQueue, GatewayId, Offset, QueuePos, RetainedCursor, RetainedTopics,
+        SessionId, TopicFilter, TopicName,
     };
     use crate::base::format::tests::check_golden_nested;
 
@@ -315,8 +317,9 @@ mod tests {
             next: Some(topic("a")),
             live_from: Offset(9),
         };
-        let readers = (CursorTarget::Session(SessionId(1)), CursorTarget::Clean(GatewayId::default(), 7));
-        let state = TargetCursors { cursors: vec![cursor], end: QueuePos(3) };
+        let readers =
+            (DestinationQueue::Session(SessionId(1)), DestinationQueue::Clean(GatewayId::default(), 7));
+        let state = CursorsOfQueue { cursors: vec![cursor], end: QueuePos(3) };
         check_golden_nested("RetainedCursors", &[("state", (readers, state))]);
     }
 

@@ -18,9 +18,9 @@ use super::snapshot::{
 use super::stuck_messages::StuckMessageRecord;
 use super::suspension_op::{SuspensionOp, UNREACHABLE};
 use super::{
-    ApplyResult, AttachOp, AttachPrecondition, CachedResponse, DeliveryStep, FencingToken, GatewayId,
-    OldConnection, Op, Owner, OwnerClaim, Producer, PublishOp, QueueLimits, ReadRules, SequenceStamp,
-    ShardEntry, ShardState, UnloggedPublishId,
+    ApplyResult, AttachOp, AttachPrecondition, CachedResponse, DeliveryStep, FencingToken, GatewayId, Op,
+    OwnerClaim, PublishOp, QueueLimits, ReadRules, RequestSender, SequenceStamp, SessionOwner, ShardEntry,
+    ShardState, TakeoverDeliveryState, UnloggedPublishId,
 };
 use crate::auth::{AclEntry, Action, Permissions};
 use crate::base::backlog_policy::Overflow;
@@ -49,10 +49,10 @@ pub(crate) fn attach_as(user: &'static str) -> Op {
         expiry_s: 300,
         window: 16,
         will: None,
-        old: OldConnection::Unknown,
+        old: TakeoverDeliveryState::Unknown,
         expected: AttachPrecondition::Anything,
     };
-    let claim = OwnerClaim { user: Owner::User(user.into()), takes_anonymous: true };
+    let claim = OwnerClaim { user: SessionOwner::User(user.into()), takes_anonymous: true };
     Op::AttachAs { claim, attach: Box::new(attach) }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn read_rules() -> Option<Rc<ReadRules>> {
 }
 
 fn adopt(moved: MigrationChunk) -> Op {
-    let (client_id, user) = ("sensor 1".into(), Owner::User("alice".into()));
+    let (client_id, user) = ("sensor 1".into(), SessionOwner::User("alice".into()));
     Op::Adopt { client_id, user, expiry_s: 300, moved: Box::new(moved) }
 }
 
@@ -133,7 +133,7 @@ fn migrated_queue_keeps_its_positions() {
     state.check();
     let session = state.session_of("sensor 1").expect("the import creates the session");
     assert_eq!((session.expiry_s, session.gateway), (300, None));
-    assert_eq!(state.owner(session.session_id), Some(&Owner::User("alice".into())));
+    assert_eq!(state.owner(session.session_id), Some(&SessionOwner::User("alice".into())));
     let session_state = state.session_state(session.session_id).expect("the session is a participant");
     assert_eq!(
         (session_state.queue.base(), session_state.queue.sent(), session_state.queue.tail()),
@@ -175,7 +175,7 @@ fn op_and_verdict_encodings_are_stable() {
     let new = [
         ("Level", Op::Level(FeatureLevel::OWNED_SESSIONS)),
         ("AttachAs", attach_as("alice")),
-        ("Own", Op::Own { session, user: Owner::User("alice".into()) }),
+        ("Own", Op::Own { session, user: SessionOwner::User("alice".into()) }),
         ("Clock", Op::Clock(clock)),
         ("Adopt", adopt(migration_chunk())),
         ("PublishAgain", publish_again(session)),
@@ -231,7 +231,7 @@ fn op_and_verdict_encodings_are_stable() {
         "PeerOp",
         &[("ReadRules", CrossShardOp::ReadRules { session_id: session.session_id, rules: read_rules() })],
     );
-    check_golden_nested("Verdict", &[("NotOwner", ApplyResult::NotOwner { owner: Owner::Anonymous })]);
+    check_golden_nested("Verdict", &[("NotOwner", ApplyResult::NotOwner { owner: SessionOwner::Anonymous })]);
     check_golden_nested(
         "Verdict",
         &[("QueueFull", ApplyResult::QueueFull), ("PartlyFenced", ApplyResult::PartlyFenced(vec![session]))],
@@ -286,7 +286,7 @@ fn snapshot_round_trips_at_every_feature_level() {
     let mut sequence = 0;
     let mut apply = |op| {
         sequence += 1;
-        let stamp = SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
+        let stamp = SequenceStamp { producer: RequestSender::Gateway(gateway), sequence, answered: 1 };
         state.apply(&ShardEntry { at, stamp: Some(stamp), op }, &mut Vec::new())
     };
     let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
@@ -359,7 +359,7 @@ fn session_rejects_other_users() {
     let ApplyResult::Attached { session, present: false, .. } = apply(attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
-    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: Owner::User("alice".into()) });
+    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) });
     // A connect request without a user, from a gateway that has not yet enabled session ownership,
     // must be retried.
     let Op::AttachAs { attach, .. } = attach_as("bob") else {
@@ -368,7 +368,7 @@ fn session_rejects_other_users() {
     assert_eq!(apply(Op::Attach(attach)), ApplyResult::AttachedSince { last: Some(session) });
     let again = apply(attach_as("alice"));
     assert!(matches!(again, ApplyResult::Attached { present: true, .. }), "nothing has changed: {again:?}");
-    assert_eq!(state.owner(session.session_id), Some(&Owner::User("alice".into())));
+    assert_eq!(state.owner(session.session_id), Some(&SessionOwner::User("alice".into())));
     state.check();
 }
 
@@ -382,7 +382,7 @@ fn unowned_session_goes_to_first_user_to_resume_it() {
     };
     apply(Op::Attach(attach));
     assert!(matches!(apply(attach_as("bob")), ApplyResult::Attached { present: true, .. }));
-    assert_eq!(apply(attach_as("alice")), ApplyResult::NotOwner { owner: Owner::User("bob".into()) });
+    assert_eq!(apply(attach_as("alice")), ApplyResult::NotOwner { owner: SessionOwner::User("bob".into()) });
 }
 
 #[test]
@@ -397,12 +397,12 @@ fn connected_user_keeps_session_when_ownership_is_introduced() {
         panic!("the first attach must succeed")
     };
     for (user, before) in [("alice", ApplyResult::Applied), ("bob", ApplyResult::Applied)] {
-        assert_eq!(apply(Op::Own { session, user: Owner::User(user.into()) }), before);
+        assert_eq!(apply(Op::Own { session, user: SessionOwner::User(user.into()) }), before);
     }
-    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: Owner::User("alice".into()) });
+    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) });
     assert!(matches!(apply(attach_as("alice")), ApplyResult::Attached { present: true, .. }));
     assert_eq!(
-        apply(Op::Own { session, user: Owner::Anonymous }),
+        apply(Op::Own { session, user: SessionOwner::Anonymous }),
         ApplyResult::Fenced,
         "the earlier connection is fenced"
     );

@@ -52,7 +52,7 @@ pub struct QueueEntry<'n> {
 
 /// A shared subscription that has a queue of its own.
 #[derive(Clone, Debug)]
-pub struct GroupEntry<'n> {
+pub struct SharedGroupEntry<'n> {
     /// The filter, with `$share/NAME/`. It is also the `client` of the group's [`QueueEntry`]s.
     pub name: String,
     /// The first shard in which the filter can match.
@@ -77,7 +77,7 @@ pub enum ReconnectRisk {
 
 /// A connection that can be redirected to another node.
 #[derive(Clone, Copy, Debug)]
-pub struct RedirectEntry<'n> {
+pub struct RedirectCandidate<'n> {
     /// The connection.
     pub conn: ConnId,
     /// The client identifier.

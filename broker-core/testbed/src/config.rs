@@ -43,7 +43,7 @@ impl ClusterSize {
 
 /// The order in which nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeOrder {
+pub enum NodeScheduling {
     /// A node handles each input at once, in a turn of its own. Frames arrive in the order in which they
     /// were sent, and all nodes wake on each [`TICK`](super::TICK).
     Stepwise,
@@ -70,8 +70,9 @@ pub struct Config {
     /// The size of the cluster.
     pub shape: ClusterSize,
     /// The order in which nodes run.
-    pub schedule: NodeOrder,
-    /// Whether a due timer waits for the next `advance`. Otherwise `NodeOrder::Batched` fires it in `settle`.
+    pub schedule: NodeScheduling,
+    /// Whether a due timer waits for the next `advance`. Otherwise `NodeScheduling::Batched` fires it in
+    /// `settle`.
     pub defers_timers: bool,
     /// The contents of the disks.
     pub storage: DiskContents,
@@ -109,7 +110,7 @@ impl Config {
         let overflow = Overflow::DropNewest;
         Config {
             shape,
-            schedule: NodeOrder::Stepwise,
+            schedule: NodeScheduling::Stepwise,
             defers_timers: false,
             storage: DiskContents::Files,
             seed: 0,

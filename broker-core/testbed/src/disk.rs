@@ -1,6 +1,6 @@
 //! The disks of the nodes: their contents, free space and pending writes.
 
-use super::{DiskContents, MemoryDisk, NodeOrder, Testbed};
+use super::{DiskContents, MemoryDisk, NodeScheduling, Testbed};
 use broker_core::ids::{Lsn, NodeId, WriteId};
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{DataDirId, DiskSpace, Recovered, Snapshot, Wal, WalOptions, WalRecord};
@@ -137,7 +137,7 @@ impl Testbed {
             Some(wal) => wal.append(&records).and_then(|()| wal.sync()).expect("the disk works"),
             None => disk.log.records.extend(records),
         }
-        if is_urgent || self.config.schedule == NodeOrder::Stepwise {
+        if is_urgent || self.config.schedule == NodeScheduling::Stepwise {
             self.complete_due_writes(node);
         }
     }

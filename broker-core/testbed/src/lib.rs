@@ -30,7 +30,7 @@ pub mod prelude;
 mod schedule;
 mod slow_links;
 
-pub use config::{ClusterSize, Config, DiskContents, FIVE, NodeOrder, SINGLE, START, THREE};
+pub use config::{ClusterSize, Config, DiskContents, FIVE, NodeScheduling, SINGLE, START, THREE};
 pub use memory_disk::MemoryDisk;
 pub use schedule::TICK;
 
@@ -62,7 +62,7 @@ pub struct Testbed {
     pub clock_errors_s: BTreeMap<u32, i64>,
     /// The faults of the connection that a backup or a restore uses.
     pub backup_calls: admin::BackupCallFaults,
-    /// The source of the choices of [`NodeOrder::Shuffled`].
+    /// The source of the choices of [`NodeScheduling::Shuffled`].
     pub rng: Rng,
     /// The events of all nodes.
     pub events: Vec<NodeEvent>,

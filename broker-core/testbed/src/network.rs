@@ -34,7 +34,7 @@ pub struct InFlightFrame {
     pub to: u32,
     /// The encoded frame.
     pub bytes: Bytes,
-    /// Whether this frame was sent in reaction to another frame. Only `NodeOrder::Stepwise` sets this.
+    /// Whether this frame was sent in reaction to another frame. Only `NodeScheduling::Stepwise` sets this.
     pub is_reply: bool,
 }
 

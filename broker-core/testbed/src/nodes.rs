@@ -1,7 +1,7 @@
 //! Starts and kills nodes, and runs their event-loop turns.
 
 use super::disk::TestDisk;
-use super::{DiskContents, NodeOrder, Testbed, TestbedEvent};
+use super::{DiskContents, NodeScheduling, Testbed, TestbedEvent};
 use broker_core::auth::Decision;
 use broker_core::broker::{self, Node, OpenError, OpenOptions};
 use broker_core::ids::NodeId;
@@ -57,7 +57,7 @@ impl Testbed {
         }
         let others = self.running();
         self.host(node).node = Some(opened);
-        if self.config.schedule != NodeOrder::Stepwise {
+        if self.config.schedule != NodeScheduling::Stepwise {
             self.input(node, Input::Wake);
         }
         others.into_iter().for_each(|other| self.link(node, other));

@@ -1,10 +1,10 @@
 //! Decides which node runs next, and moves the clock.
 
-use super::{NodeOrder, Testbed};
+use super::{NodeScheduling, Testbed};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Broker, Input};
 
-/// The step of the clock under [`NodeOrder::Stepwise`].
+/// The step of the clock under [`NodeScheduling::Stepwise`].
 pub const TICK: Duration = Duration::from_millis(100);
 /// More turns than this at one instant are a livelock.
 const TURNS_MAX: u64 = 2_000_000;
@@ -13,7 +13,7 @@ impl Testbed {
     /// Passes an input to a node. No frame travels before the next [`Testbed::settle`].
     pub fn input(&mut self, node: u32, input: Input) {
         self.host(node).inputs.push_back(input);
-        while self.config.schedule == NodeOrder::Stepwise && !self.host(node).inputs.is_empty() {
+        while self.config.schedule == NodeScheduling::Stepwise && !self.host(node).inputs.is_empty() {
             self.turn(node, 1);
         }
     }
@@ -27,8 +27,10 @@ impl Testbed {
     /// Runs the nodes until they are idle. The clock does not move.
     pub fn settle(&mut self) {
         match self.config.schedule {
-            NodeOrder::Stepwise => self.deliver_frames(),
-            NodeOrder::Batched | NodeOrder::Shuffled => self.run_batches(!self.config.defers_timers),
+            NodeScheduling::Stepwise => self.deliver_frames(),
+            NodeScheduling::Batched | NodeScheduling::Shuffled => {
+                self.run_batches(!self.config.defers_timers)
+            }
         }
     }
 
@@ -39,7 +41,7 @@ impl Testbed {
 
     /// Runs the nodes until `end`. A stepwise schedule rounds the time up to whole ticks.
     pub fn advance_to(&mut self, end: Instant) {
-        if self.config.schedule == NodeOrder::Stepwise {
+        if self.config.schedule == NodeScheduling::Stepwise {
             while self.now < end {
                 self.tick();
             }
@@ -66,7 +68,7 @@ impl Testbed {
     }
 
     fn run_batches(&mut self, fires_timers: bool) {
-        let (hosts, is_shuffled) = (self.hosts.len(), self.config.schedule == NodeOrder::Shuffled);
+        let (hosts, is_shuffled) = (self.hosts.len(), self.config.schedule == NodeScheduling::Shuffled);
         let mut first = 0;
         self.deliver_frames();
         for _ in 0..TURNS_MAX {

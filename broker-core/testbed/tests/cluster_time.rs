@@ -1,7 +1,7 @@
 //! Silence alerts on members whose wall clocks are wrong or stepped.
 
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::{ActivityTracker, SilenceRule, SyncCursor, TABLE_BYTES_MAX};
+use broker_core::internal::activity::{ActivityTracker, AntiEntropyCursor, SilenceRule, TABLE_BYTES_MAX};
 use broker_core::time::Instant;
 use quorate_testbed::prelude::*;
 
@@ -59,7 +59,7 @@ fn a_wrong_member_follows_the_majority_despite_a_broken_link() {
         relay.clock.merge(&reporter.clock.samples(now, wall_ms(2, 0)), now, now);
         wrong.clock.merge(&relay.clock.samples(now, wall_ms(2, 0)), now, now);
         assert_eq!(wrong.synchronize(now, wall_ms(2, error_ms), 3), Some(-error_ms));
-        reporter.import(&wrong.export(&mut SyncCursor::default())).expect("intact");
+        reporter.import(&wrong.export(&mut AntiEntropyCursor::default())).expect("intact");
         assert!(fired(&mut reporter, 25).is_empty());
         assert_eq!(fired(&mut reporter, 26), ["lab/3"]);
     }
@@ -70,7 +70,7 @@ fn the_correction_of_a_boot_clock_leaves_the_loaded_records_in_place() {
     for error_ms in [HOUR_MS, -HOUR_MS, -8_000, -EPOCH_MS.cast_signed()] {
         let (mut before, mut node) = (member(1, 0, 0), member(1, 10, error_ms));
         first_message(&mut before, "lab/old", 1);
-        node.import(&before.export(&mut SyncCursor::default())).expect("intact");
+        node.import(&before.export(&mut AntiEntropyCursor::default())).expect("intact");
         node.on_loaded(at(10));
         node.synchronize(at(10), wall_ms(10, error_ms), 1);
         first_message(&mut node, "lab/new", 11);

@@ -2,14 +2,14 @@
 
 use crate::support::connacks;
 use broker_core::{Federation, RoutingPolicy};
-use quorate_testbed::NodeOrder;
+use quorate_testbed::NodeScheduling;
 use quorate_testbed::prelude::*;
 
 #[test]
 fn each_pending_connect_times_out_without_further_input() {
     let federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
     let config = Config::minimal(ClusterSize::cluster(2, 1, 1));
-    let mut bed = Testbed::stopped(Config { federation, schedule: NodeOrder::Batched, ..config });
+    let mut bed = Testbed::stopped(Config { federation, schedule: NodeScheduling::Batched, ..config });
     bed.restart();
     // From now on, only its own timers wake node 1.
     bed.network.blocked.extend([(1, 2), (2, 1)]);

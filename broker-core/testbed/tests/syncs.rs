@@ -4,14 +4,14 @@ use broker_core::Durability;
 use broker_core::internal::admin::AdminApi as _;
 use broker_core::view::{ListQuery, MonitoringView};
 use quorate_testbed::prelude::*;
-use quorate_testbed::{DiskContents, NodeOrder};
+use quorate_testbed::{DiskContents, NodeScheduling};
 
 const HUNG: Duration = Duration::from_secs(3_600);
 
 /// Three members with their preferred leaders, whose disks defer syncs as real ones do.
 fn cluster(shards: u16) -> Testbed {
     let mut bed = Testbed::with(ClusterSize::cluster(3, shards, 3), |config| {
-        config.schedule = NodeOrder::Batched;
+        config.schedule = NodeScheduling::Batched;
         config.storage = DiskContents::Records;
     });
     bed.advance(Duration::from_secs(30));
@@ -236,7 +236,7 @@ fn a_slow_sync_after_a_deferral_costs_no_leader() {
 /// A single node that lets deferred writes wait for 10 s, and a sensor.
 fn single_node(durability: Durability) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(SINGLE, |config| {
-        config.schedule = NodeOrder::Batched;
+        config.schedule = NodeScheduling::Batched;
         config.storage = DiskContents::Records;
         config.durability = durability;
     });

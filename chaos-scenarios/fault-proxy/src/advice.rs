@@ -35,8 +35,8 @@ pub(crate) struct AdviceCollector {
     redirect: Option<usize>,
     /// The listener of the last connection.
     listener: usize,
-    messages: LossExposure,
-    subscriptions: LossExposure,
+    messages: AtRiskCounts,
+    subscriptions: AtRiskCounts,
 }
 
 #[derive(Default)]
@@ -60,14 +60,14 @@ struct ObservedConnection {
 
 /// Counts the messages or subscriptions that a broken connection can affect.
 #[derive(Default)]
-struct LossExposure {
+struct AtRiskCounts {
     all: u64,
     with_qos_0: u64,
     without_session: u64,
     first_at_risk: Option<usize>,
 }
 
-impl LossExposure {
+impl AtRiskCounts {
     fn count(&mut self, index: usize, qos: QoS, is_resumable: bool) {
         self.all += 1;
         match qos {
@@ -79,7 +79,7 @@ impl LossExposure {
     }
 
     fn describe(&self, noun: &str) -> Option<String> {
-        let LossExposure { all, with_qos_0, without_session, first_at_risk } = self;
+        let AtRiskCounts { all, with_qos_0, without_session, first_at_risk } = self;
         let reasons = [(with_qos_0, "with QoS 0"), (without_session, "without a persistent session")];
         let reasons =
             reasons.iter().filter(|(count, _)| **count > 0).map(|(count, why)| format!("{count} {why}"));

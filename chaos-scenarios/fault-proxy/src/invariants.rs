@@ -41,12 +41,12 @@ pub(crate) struct InvariantChecker {
 struct SessionState {
     is_persistent: bool,
     /// The client's messages whose final acknowledgement was never forwarded.
-    in_flight: HashMap<PacketId, MessageIndexes>,
+    in_flight: HashMap<PacketId, InFlightRecords>,
 }
 
 /// The history indexes of a message's first PUBLISH and first PUBREL.
 #[derive(Clone, Copy)]
-struct MessageIndexes {
+struct InFlightRecords {
     published: usize,
     released: Option<usize>,
 }
@@ -301,7 +301,7 @@ impl<'a> ConnectionChecker<'a> {
             return;
         }
         let overdue = connection.to_resend.drain().filter_map(|id| self.session.in_flight.remove(&id));
-        if let Some(MessageIndexes { published, released }) = overdue.min_by_key(|message| message.published)
+        if let Some(InFlightRecords { published, released }) = overdue.min_by_key(|message| message.published)
         {
             let missing = released.unwrap_or(published);
             let message = format!("{} was not resent {waited}", self.history[missing].describe());
@@ -406,7 +406,7 @@ impl<'a> ConnectionChecker<'a> {
         }
         // Only QoS 2 forbids a sender to expire a message that it has sent. [MQTT-4.3.3-7]
         if publish.qos == QoS::ExactlyOnce || publish.properties.message_expiry_s.is_none() {
-            self.session.in_flight.insert(id, MessageIndexes { published: index, released: None });
+            self.session.in_flight.insert(id, InFlightRecords { published: index, released: None });
         }
     }
 
@@ -415,7 +415,7 @@ impl<'a> ConnectionChecker<'a> {
         index: usize,
         id: PacketId,
         publish: &Publish,
-        message: MessageIndexes,
+        message: InFlightRecords,
         first: &Publish,
     ) {
         let is_awaited = self.on_resend(id);

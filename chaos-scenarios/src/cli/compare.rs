@@ -10,7 +10,9 @@ pub(crate) use output::{OutputOptions, SweepOutputArgs};
 use super::args::JobsArg;
 use super::parsers::{MaybeDefault, MaybeDefaultParser, one_of, parse_shard};
 use super::print::{print, store};
-use crate::study::compare::{self, ComparisonRow, ComparisonScope, EstimatedRow, Table, Variant};
+use crate::study::compare::{
+    self, ComparedArchitecture, ComparisonRow, ComparisonScope, EstimatedRow, Table,
+};
 use crate::study::deployment::{self, ComparisonOptions, ComparisonResults, Deployment};
 use crate::study::docs_report::{self, StudyStep};
 use crate::study::experiment::{CpuCosts, calibrated_costs, read_costs};
@@ -71,8 +73,8 @@ pub(crate) struct CompareArgs {
     clients: Vec<u64>,
     /// Only this architecture; can be repeated
     #[arg(long, value_name = "NAME", requires = "input", help_heading = DEPLOYMENT)]
-    #[arg(value_parser = one_of(Variant::all(), Variant::name))]
-    architecture: Vec<Variant>,
+    #[arg(value_parser = one_of(ComparedArchitecture::all(), ComparedArchitecture::name))]
+    architecture: Vec<ComparedArchitecture>,
     /// The first seed [default: 0]
     #[arg(long, requires = "input", help_heading = DEPLOYMENT)]
     seed: Option<u64>,

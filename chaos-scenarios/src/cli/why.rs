@@ -7,7 +7,7 @@ use crate::explain::why::{CausalityReport, why as measure};
 use broker_core::time::Instant;
 use clap::Args;
 use indicatif::ProgressBar;
-use sans_io_sim::search::{FailureRate, SamplingPlan};
+use sans_io_sim::search::{FailureRate, ReseedSamplingPlan};
 use sim::RunOptions;
 use sim::history::EventKind;
 use std::fmt::Write as _;
@@ -40,7 +40,7 @@ pub(crate) fn why(args: &WhyArgs) -> Result<u8, String> {
     let case = args.strict.apply(args.case.load(args.seeded.bug)?);
     let points = args.points.max(1);
     let runs = usize::try_from(args.runs.max(1)).map_err(|error| error.to_string())?;
-    let bar = ProgressBar::new(SamplingPlan::new(points, runs).expected_runs());
+    let bar = ProgressBar::new(ReseedSamplingPlan::new(points, runs).expected_runs());
     let found = measure(&case, points, runs, args.jobs.count()?, &|| bar.inc(1));
     bar.finish_and_clear();
     let found = found

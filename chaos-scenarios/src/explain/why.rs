@@ -1,12 +1,12 @@
 //! Finds the time in a failing run at which the failure became almost inevitable.
 //!
-//! [`SamplingPlan`] repeats the run with other random numbers from various times on.
+//! [`ReseedSamplingPlan`] repeats the run with other random numbers from various times on.
 
 use super::established::established_at;
 use crate::check::case::SimCase;
 use crate::check::trial;
 use broker_core::time::Instant;
-use sans_io_sim::search::{CausalityConclusion, FailureRate, SamplingPlan};
+use sans_io_sim::search::{CausalityConclusion, FailureRate, ReseedSamplingPlan};
 use sim::RunOptions;
 
 /// The result of [`why`].
@@ -45,8 +45,13 @@ pub fn why(
     // inevitable by then.
     let cited = judged.finding().and_then(|finding| finding.violation.causes.last());
     let cited_at = cited.map_or(seen_at, |index| outcome.history.records[*index].at.min(seen_at));
-    let chances =
-        SamplingPlan::new(points, runs).measure(to_engine(cited_at), to_engine(seen_at), jobs, fails, on_run);
+    let chances = ReseedSamplingPlan::new(points, runs).measure(
+        to_engine(cited_at),
+        to_engine(seen_at),
+        jobs,
+        fails,
+        on_run,
+    );
     let reason = judged.finding().map(|finding| finding.violation.statement().to_owned());
     Some(CausalityReport { reason: reason.or(judged.crash).unwrap_or_default(), seen_at, chances })
 }

@@ -8,7 +8,7 @@ pub(crate) mod restore;
 mod scenario;
 
 #[doc(hidden)]
-pub use crate::study::experiment::{CpuCosts, EstimatedRow, Table, Variant, json_lines};
+pub use crate::study::experiment::{ComparedArchitecture, CpuCosts, EstimatedRow, Table, json_lines};
 pub use crate::study::experiment::{FaultClass, Percentiles};
 #[doc(hidden)]
 pub use charts::tables;
@@ -144,17 +144,17 @@ pub fn estimate(
 
 /// Stores an architecture by its name, because the indexes change when an architecture is added.
 mod by_name {
-    use crate::study::experiment::Variant;
+    use crate::study::experiment::ComparedArchitecture;
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     pub(super) fn serialize<S: Serializer>(index: &usize, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(Variant(*index).name())
+        to.serialize_str(ComparedArchitecture(*index).name())
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
         let name = String::deserialize(from)?;
-        Variant::named(&name).map(|variant| variant.0).map_err(D::Error::custom)
+        ComparedArchitecture::named(&name).map(|variant| variant.0).map_err(D::Error::custom)
     }
 }
 

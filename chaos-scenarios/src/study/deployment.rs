@@ -21,8 +21,8 @@ pub(crate) use scenario::ARRIVAL_MS;
 pub(crate) use topics::TopicTemplate;
 
 use crate::study::experiment::{
-    CpuCosts, EstimatedRow, Experiment, IndexedHistory, Metric, NodeLayout, Percentiles, RunSample, RunTally,
-    SiteTraffic, Variant, percent, round, run_seeds,
+    ComparedArchitecture, CpuCosts, EstimatedRow, Experiment, IndexedHistory, Metric, NodeLayout,
+    Percentiles, RunSample, RunTally, SiteTraffic, percent, round, run_seeds,
 };
 use geography::SiteTopology;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ pub(crate) fn simulate_once(deployments: &[Deployment], architectures: &[&str]) 
     let mut cases = Vec::new();
     for deployment in deployments {
         for name in architectures {
-            let variant = Variant::named(name).expect("the name is known");
+            let variant = ComparedArchitecture::named(name).expect("the name is known");
             cases.push(DeploymentCase::new(deployment, variant, super::experiment::calibrated_costs()));
         }
     }
@@ -91,7 +91,7 @@ pub(crate) struct DeploymentCase<'a> {
 }
 
 impl<'a> DeploymentCase<'a> {
-    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: CpuCosts) -> Self {
+    pub(crate) fn new(deployment: &'a Deployment, variant: ComparedArchitecture, costs_us: CpuCosts) -> Self {
         DeploymentCase {
             deployment,
             name: variant.name(),

@@ -3,7 +3,7 @@
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
-use chaos_scenarios::run::engines::operations::{self, Case};
+use chaos_scenarios::run::engines::operations::{self, InvariantCase};
 use chaos_scenarios::run::engines::{Engine, subprocess};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -59,7 +59,7 @@ pub(crate) fn operations_hold(engine: Engine, count: u32) {
     }
     println!("{}: {}\n{judged:#?}", engine.name(), summary.line());
     // The rarest cases need one particular fault, which a few seeds can lack.
-    for (case, minimum) in Case::MINIMUMS.iter().filter(|(_, minimum)| *minimum > 1 || count >= 10) {
+    for (case, minimum) in InvariantCase::MINIMUMS.iter().filter(|(_, minimum)| *minimum > 1 || count >= 10) {
         assert!(judged.get(case.statement()) >= Some(&(minimum * count)), "{case:?} is judged too rarely");
     }
     assert!(trials.contains(&perform(&tasks[0])), "seed 0 is not deterministic");

@@ -3,7 +3,7 @@
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{ClusterMetadata, MemberChange, Refusal, ReplicaCountError};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberChangeError, ReplicaCountError};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use quorate_common::address::Address;
@@ -321,7 +321,8 @@ impl<N: Net> OperatorClient<N> {
             match response {
                 AdminResponse::Changed(Ok(version)) => return Ok(version),
                 AdminResponse::Changed(Err(
-                    Refusal::ReplicaCount(ReplicaCountError::NotUpgraded) | Refusal::FixedAddresses,
+                    MemberChangeError::ReplicaCount(ReplicaCountError::NotUpgraded)
+                    | MemberChangeError::FixedAddresses,
                 )) if level_retries > 0 => {
                     level_retries -= 1;
                     self.advance_to_next_member();
@@ -522,9 +523,9 @@ fn unreachable_failure(errors: &[(NodeId, Address, AdminError)]) -> Failure {
 }
 
 /// Explains why the cluster has refused `change`.
-fn describe_refusal(change: &MemberChange, refusal: &Refusal) -> String {
+fn describe_refusal(change: &MemberChange, refusal: &MemberChangeError) -> String {
     match (change, refusal) {
-        (MemberChange::Drain(node), Refusal::TooFew { replicas: 3.., .. }) => format!(
+        (MemberChange::Drain(node), MemberChangeError::TooFew { replicas: 3.., .. }) => format!(
             "{refusal}. Maintenance needs no drain: stopping one node is safe only if `quorate members \
              safe-to-stop {node}` succeeds"
         ),

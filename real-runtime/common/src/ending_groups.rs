@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const SEARCH: &str = "$share/";
 
 /// The shared subscriptions that have queued messages, and no known member outside a set of sessions.
-pub struct EndingSharedGroups(BTreeMap<String, CandidateGroup>);
+pub struct OrphanedSharedGroups(BTreeMap<String, OrphanCandidate>);
 
 #[derive(Default)]
-struct CandidateGroup {
+struct OrphanCandidate {
     messages: u64,
     members: u64,
     known_members: BTreeSet<String>,
 }
 
-impl EndingSharedGroups {
+impl OrphanedSharedGroups {
     /// Selects the groups in `list` that may end with the sessions of `clients`.
     pub fn new(list: &[SessionSummary], clients: &BTreeSet<&str>) -> Self {
-        let mut groups: BTreeMap<String, CandidateGroup> = BTreeMap::new();
+        let mut groups: BTreeMap<String, OrphanCandidate> = BTreeMap::new();
         for item in list.iter().filter(|item| item.messages > 0) {
             let Some(group) = &item.group else { continue };
             // Each federated node lists its own members, with the messages of all nodes.
@@ -32,7 +32,7 @@ impl EndingSharedGroups {
             group.members <= clients.len() as u64
                 && group.known_members.iter().all(|it| clients.contains(&**it))
         });
-        EndingSharedGroups(groups)
+        OrphanedSharedGroups(groups)
     }
 
     /// Whether a group has more members than the list names. The caller must then [`Self::add`] the sessions.
@@ -51,7 +51,7 @@ impl EndingSharedGroups {
 
     /// The number of messages of the groups whose members are all among `deleted`, a subset of the sessions.
     pub fn messages(&self, deleted: &BTreeSet<&str>) -> u64 {
-        let ends = |group: &&CandidateGroup| {
+        let ends = |group: &&OrphanCandidate| {
             group.known_members.iter().filter(|it| deleted.contains(it.as_str())).count() as u64
                 >= group.members
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// One session of a subscriber. A client with clean sessions is a new consumer on each connection.
 #[derive(Clone, Debug, Default)]
-pub struct Consumer {
+pub struct SubscriberLog {
     /// The name in reports.
     pub name: String,
     /// The index of the broker that the client uses, if bridges connect several.
@@ -54,11 +54,11 @@ pub struct Subscription {
     pub no_local: bool,
 }
 
-impl Consumer {
+impl SubscriberLog {
     /// A connected durable session with one subscription, which was granted at the start of the run.
     pub fn durable(name: impl Into<String>, filter: impl Into<String>, qos: u8) -> Self {
         let subscriptions = vec![Subscription::granted(filter, qos, Duration::ZERO)];
-        Consumer { name: name.into(), is_durable: true, subscriptions, ..Consumer::default() }
+        SubscriberLog { name: name.into(), is_durable: true, subscriptions, ..SubscriberLog::default() }
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 /// The devices of a run, and the views of them. A view is a place where a user looks for a device's state,
 /// such as the retained messages of a site, or the last message that a listener has received.
 #[derive(Clone, Debug, Default)]
-pub struct DeviceLedger {
+pub struct PresenceLedger {
     states: BTreeMap<String, DeviceState>,
     /// Whether a device is online, by device and view. `None` if the view has no entry for the device.
     shown: BTreeMap<(String, String), Option<bool>>,
@@ -46,7 +46,7 @@ pub struct MisreportedDevice {
     pub view: Option<(String, Option<bool>)>,
 }
 
-impl DeviceLedger {
+impl PresenceLedger {
     /// Records the true state of `device`. A device without a state is not judged.
     pub fn set_state(&mut self, device: &str, state: DeviceState) {
         self.states.insert(device.to_owned(), state);
@@ -65,7 +65,7 @@ impl DeviceLedger {
         self.show(device, view, Some(is_online));
     }
 
-    /// The number of entries in views that [`DeviceLedger::misreports`] compares with a true state.
+    /// The number of entries in views that [`PresenceLedger::misreports`] compares with a true state.
     pub fn judged_views(&self) -> usize {
         self.shown.keys().filter(|(device, _)| self.states.contains_key(device)).count()
     }

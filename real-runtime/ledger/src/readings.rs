@@ -1,16 +1,16 @@
 //! The account of readings: which consumer is owed which reading, and whether the reading has arrived.
 
-use crate::consumer::{Consumer, FinalSessionState, Subscription};
+use crate::consumer::{FinalSessionState, SubscriberLog, Subscription};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// All published messages and all consumers of a run.
 #[derive(Clone, Debug, Default)]
-pub struct ReadingLedger {
+pub struct DeliveryLedger {
     /// The messages, in any order. Consumers refer to them by index.
     pub published: Vec<Reading>,
     /// The sessions with subscriptions.
-    pub consumers: Vec<Consumer>,
+    pub consumers: Vec<SubscriberLog>,
     /// The size at which a queue may be full. `None` if every queue has room.
     pub queue_limits: Option<QueueLimits>,
 }
@@ -18,7 +18,7 @@ pub struct ReadingLedger {
 /// A published message.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
-    /// The name of the publisher, which No Local compares with [`Consumer::name`].
+    /// The name of the publisher, which No Local compares with [`SubscriberLog::name`].
     pub publisher: String,
     /// Each site at which the reading is due, with its topic there: the publisher's site, and those to which
     /// a bridge must forward the reading.
@@ -69,7 +69,8 @@ pub enum LossExemption {
     RetainedFull,
 }
 
-/// The result of [`ReadingLedger::balance`]. A reading counts once for each session or group that matches it.
+/// The result of [`DeliveryLedger::balance`]. A reading counts once for each session or group that matches
+/// it.
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryTotals {
     /// The deliveries that were owed, including the lost ones.
@@ -95,11 +96,11 @@ pub struct MissingDelivery {
 #[derive(Default)]
 struct Recipient<'a> {
     group: Option<&'a str>,
-    subscriptions: Vec<(usize, &'a Consumer, &'a Subscription)>,
+    subscriptions: Vec<(usize, &'a SubscriberLog, &'a Subscription)>,
     may_be_full: bool,
 }
 
-impl ReadingLedger {
+impl DeliveryLedger {
     /// Compares the owed deliveries with those that happened.
     pub fn balance(&self) -> DeliveryTotals {
         let delivered: BTreeSet<usize> = self.consumers.iter().flat_map(|it| &it.received).copied().collect();
@@ -143,7 +144,7 @@ impl ReadingLedger {
     /// because each can queue a retained message again.
     fn consumers_with_full_queues(&self, by_topic: &BTreeMap<(usize, &str), Vec<usize>>) -> BTreeSet<usize> {
         let Some(limits) = self.queue_limits else { return BTreeSet::new() };
-        let may_be_full = |consumer: &Consumer| {
+        let may_be_full = |consumer: &SubscriberLog| {
             let (mut messages, mut bytes) = (0, 0);
             for ((_, topic), indexes) in by_topic.iter().filter(|((site, _), _)| *site == consumer.site) {
                 let copies = consumer.subscriptions.iter().filter(|it| it.matches(topic)).count() as u64;
@@ -172,7 +173,7 @@ impl ReadingLedger {
 
 impl<'a> Recipient<'a> {
     fn settle(&self, index: usize, reading: &Reading, topic: &str, balance: &mut DeliveryTotals) {
-        let is_own = |(_, consumer, subscription): &(usize, &Consumer, &Subscription)| {
+        let is_own = |(_, consumer, subscription): &(usize, &SubscriberLog, &Subscription)| {
             subscription.no_local && consumer.name == reading.publisher
         };
         if self.granted_before(reading).next().is_none() || self.subscriptions.iter().any(is_own) {
@@ -193,7 +194,7 @@ impl<'a> Recipient<'a> {
     fn granted_before(
         &self,
         reading: &Reading,
-    ) -> impl Iterator<Item = &(usize, &'a Consumer, &'a Subscription)> + Clone {
+    ) -> impl Iterator<Item = &(usize, &'a SubscriberLog, &'a Subscription)> + Clone {
         let sent_at = reading.sent_at;
         self.subscriptions.iter().filter(move |(.., it)| it.granted_at.is_some_and(|at| at <= sent_at))
     }
@@ -216,7 +217,7 @@ impl<'a> Recipient<'a> {
     /// The exception that applies if `reading` goes to `consumer` with this `qos`.
     fn exception_of(
         &self,
-        consumer: &Consumer,
+        consumer: &SubscriberLog,
         qos: u8,
         reading: &Reading,
         topic: &str,

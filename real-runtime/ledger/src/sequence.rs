@@ -7,7 +7,7 @@ use std::ops::Range;
 ///
 /// No [`LossExemption`](crate::LossExemption) applies here: the subscription must precede the readings, both
 /// must have QoS 1 or 2, and the queue must have room. [`SequenceTracker::missing`] then yields the same
-/// losses as [`ReadingLedger::balance`](crate::ReadingLedger::balance).
+/// losses as [`DeliveryLedger::balance`](crate::DeliveryLedger::balance).
 #[derive(Clone, Debug, Default)]
 pub struct SequenceTracker {
     /// One more than the highest number that has arrived.
@@ -75,7 +75,7 @@ impl SequenceTracker {
 #[cfg(test)]
 mod tests {
     use super::{ArrivalOrder, SequenceTracker};
-    use crate::{Consumer, Reading, ReadingLedger};
+    use crate::{DeliveryLedger, Reading, SubscriberLog};
 
     #[test]
     fn arrivals_are_classified_and_filled_gaps_take_no_memory() {
@@ -108,14 +108,14 @@ mod tests {
         };
         for subset in 0..1 << ORDER.len() {
             let (mut sequence, mut logger) =
-                (SequenceTracker::default(), Consumer::durable("logger", "lab/#", 1));
+                (SequenceTracker::default(), SubscriberLog::durable("logger", "lab/#", 1));
             for number in ORDER.into_iter().filter(|number| subset >> number & 1 == 1) {
                 sequence.receive(number as u64);
                 logger.received.insert(number);
             }
             let published = (0..ORDER.len() as u64).map(reading).collect();
             let balance =
-                ReadingLedger { published, consumers: vec![logger], ..ReadingLedger::default() }.balance();
+                DeliveryLedger { published, consumers: vec![logger], ..DeliveryLedger::default() }.balance();
             let lost: Vec<u64> = balance.losses.iter().map(|loss| loss.reading as u64).collect();
             assert_eq!(sequence.missing(acknowledged.clone()).flatten().collect::<Vec<_>>(), lost);
             assert_eq!(sequence.missing_count(acknowledged.clone()), lost.len() as u64);

@@ -1,6 +1,6 @@
 use super::{
-    Consumer, DeviceLedger, DeviceState, FinalSessionState, LossExemption, PresenceEvent, QueueLimits,
-    Reading, ReadingLedger, Subscription,
+    DeliveryLedger, DeviceState, FinalSessionState, LossExemption, PresenceEvent, PresenceLedger,
+    QueueLimits, Reading, SubscriberLog, Subscription,
 };
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn seconds(seconds: u64) -> Duration {
 }
 
 /// An acknowledged reading, published at 10 s, which none of `consumers` has received.
-fn lost(qos: u8, consumers: Vec<Consumer>) -> ReadingLedger {
+fn lost(qos: u8, consumers: Vec<SubscriberLog>) -> DeliveryLedger {
     let reading = Reading {
         publisher: "sensor".into(),
         topics: vec![(0, "lab/1".into())],
@@ -21,11 +21,11 @@ fn lost(qos: u8, consumers: Vec<Consumer>) -> ReadingLedger {
         is_acknowledged: true,
         ..Reading::default()
     };
-    ReadingLedger { published: vec![reading], consumers, queue_limits: None }
+    DeliveryLedger { published: vec![reading], consumers, queue_limits: None }
 }
 
 /// The number of losses, and the exception if there is one.
-fn verdict(readings: &ReadingLedger) -> (usize, Option<LossExemption>) {
+fn verdict(readings: &DeliveryLedger) -> (usize, Option<LossExemption>) {
     let balance = readings.balance();
     (balance.losses.len(), balance.excepted.keys().next().copied())
 }
@@ -41,8 +41,8 @@ fn filters_match_as_in_the_standard() {
 
 #[test]
 fn a_reading_is_owed_to_each_session_and_once_to_each_group() {
-    let [logger, archive] = ["logger", "archive"].map(|name| Consumer::durable(name, "lab/#", 1));
-    let [first, second] = ["first", "second"].map(|name| Consumer::durable(name, GROUP, 1));
+    let [logger, archive] = ["logger", "archive"].map(|name| SubscriberLog::durable(name, "lab/#", 1));
+    let [first, second] = ["first", "second"].map(|name| SubscriberLog::durable(name, GROUP, 1));
     let mut readings = lost(1, vec![logger, archive, first, second]);
     assert_eq!(verdict(&readings), (3, None));
     for consumer in [0, 3] {
@@ -55,7 +55,8 @@ fn a_reading_is_owed_to_each_session_and_once_to_each_group() {
 
 #[test]
 fn a_reading_is_owed_at_another_site_only_if_a_bridge_forwards_it() {
-    let mut readings = lost(1, vec![Consumer { site: 1, ..Consumer::durable("central", "north/#", 1) }]);
+    let mut readings =
+        lost(1, vec![SubscriberLog { site: 1, ..SubscriberLog::durable("central", "north/#", 1) }]);
     assert_eq!(verdict(&readings), (0, None));
     readings.published[0].topics.push((1, "north/lab/1".into()));
     assert_eq!(verdict(&readings), (1, None));
@@ -63,8 +64,8 @@ fn a_reading_is_owed_at_another_site_only_if_a_bridge_forwards_it() {
 
 #[test]
 fn each_exception_needs_its_cause() {
-    type Change = fn(&mut ReadingLedger);
-    let cases: [(Change, _); 11] = [
+    type LedgerMutation = fn(&mut DeliveryLedger);
+    let cases: [(LedgerMutation, _); 11] = [
         (|it| it.published[0].is_acknowledged = false, (0, None)),
         (|it| it.consumers[0].subscriptions[0].granted_at = Some(seconds(11)), (0, None)),
         (|it| it.consumers[0].fate = FinalSessionState::Ended, (0, Some(LossExemption::NoReceiver))),
@@ -81,7 +82,7 @@ fn each_exception_needs_its_cause() {
         (|it| it.consumers[0].last_break = Some(seconds(20)), (1, None)),
     ];
     for (case, (change, expected)) in cases.into_iter().enumerate() {
-        let mut readings = lost(1, vec![Consumer::durable("logger", "lab/#", 1)]);
+        let mut readings = lost(1, vec![SubscriberLog::durable("logger", "lab/#", 1)]);
         change(&mut readings);
         assert_eq!(verdict(&readings), expected, "case {case}");
     }
@@ -100,16 +101,17 @@ fn a_failed_member_excuses_only_readings_from_before_its_failure_could_be_detect
     ];
     for (qos, fate, detected_s, expected) in cases {
         let last_break = Some(seconds(detected_s));
-        let failed = Consumer { fate, last_break, ..Consumer::durable("failed", GROUP, qos) };
-        let readings = lost(2, vec![Consumer::durable("healthy", GROUP, qos), failed]);
+        let failed = SubscriberLog { fate, last_break, ..SubscriberLog::durable("failed", GROUP, qos) };
+        let readings = lost(2, vec![SubscriberLog::durable("healthy", GROUP, qos), failed]);
         assert_eq!(verdict(&readings), expected, "QoS {qos}, {fate:?}, detected at {detected_s} s");
     }
 }
 
 #[test]
 fn queued_qos0_is_owed_once_another_consumer_proves_its_arrival() {
-    let logger = Consumer { last_break: Some(seconds(9)), ..Consumer::durable("logger", "lab/#", 0) };
-    let mut readings = lost(0, vec![logger, Consumer::durable("archive", "lab/#", 0)]);
+    let logger =
+        SubscriberLog { last_break: Some(seconds(9)), ..SubscriberLog::durable("logger", "lab/#", 0) };
+    let mut readings = lost(0, vec![logger, SubscriberLog::durable("archive", "lab/#", 0)]);
     (readings.published[0].is_acknowledged, readings.published[0].queues_qos0) = (false, true);
     assert_eq!(verdict(&readings), (0, None));
     readings.consumers[1].received.insert(0);
@@ -120,7 +122,7 @@ fn queued_qos0_is_owed_once_another_consumer_proves_its_arrival() {
 
 #[test]
 fn every_view_must_show_the_true_state() {
-    let mut devices = DeviceLedger::default();
+    let mut devices = PresenceLedger::default();
     devices.set_state("freezer", DeviceState::Dead);
     devices.set_state("scale", DeviceState::Connected);
     devices.set_state("pump", DeviceState::Trying);
@@ -140,7 +142,7 @@ fn every_view_must_show_the_true_state() {
 
 #[test]
 fn the_end_of_an_earlier_connection_does_not_mark_a_device_as_offline() {
-    let mut devices = DeviceLedger::default();
+    let mut devices = PresenceLedger::default();
     devices.set_state("scale", DeviceState::Connected);
     for (connected_at, is_disconnected) in [(1, false), (2, false), (1, true)] {
         devices.on_event("scale", "$SYS", PresenceEvent { connected_at, is_disconnected });

@@ -97,7 +97,7 @@ pub(crate) struct Args {
     pub(crate) memory_max_mib: Option<u32>,
     /// Instead run three nodes through the faults of a year (needs libfaketime)
     #[arg(long, value_name = "LENGTH", num_args = 0..=1, default_missing_value = "full")]
-    pub(crate) year: Option<YearLength>,
+    pub(crate) year: Option<SoakTestLength>,
     /// Instead reconnect this many durable sessions at once (20000 by default)
     #[arg(long, value_name = "DEVICES", num_args = 0..=1, default_missing_value = "20000")]
     #[arg(value_parser = value_parser!(u32).range(1..=200_000))]
@@ -136,7 +136,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
-pub(crate) enum YearLength {
+pub(crate) enum SoakTestLength {
     Full,
     Short,
 }

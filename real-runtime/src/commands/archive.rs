@@ -11,7 +11,7 @@ use super::admin::render::{print_result, table};
 use super::backup::archive_import;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::archive::{
-    ArchiveCopy, ArchiveFilter, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion, DeletionName,
+    ArchiveCopy, ArchiveFilter, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion, DeletionSelector,
     NewArchiveFilter, ReadingCount,
 };
 use quorate_common::error::Failure;
@@ -88,7 +88,7 @@ pub(super) fn execute(ArchiveOptions { admin, action }: &ArchiveOptions) -> Resu
         ArchiveCommand::Remove { filter } => filters::remove(admin, filter),
         ArchiveCommand::Delete(options) => deletion::delete(admin, options),
         ArchiveCommand::Undelete { filter, id } => {
-            deletion::undelete(admin, &DeletionName { filter: filter.clone(), id: *id })
+            deletion::undelete(admin, &DeletionSelector { filter: filter.clone(), id: *id })
         }
         ArchiveCommand::Import { file } => {
             let report = archive_import::run(admin.connect()?, file)?;

@@ -131,10 +131,10 @@ pub(crate) struct BenchOptions {
     html: Option<PathBuf>,
 }
 
-fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, ValueError> + Clone {
+fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, InvalidOptionValue> + Clone {
     move |text| {
         let number = text.parse::<u32>().ok().filter(|number| range.contains(&u64::from(*number)));
-        number.ok_or(ValueError::Number { min: *range.start(), max: *range.end() })
+        number.ok_or(InvalidOptionValue::Number { min: *range.start(), max: *range.end() })
     }
 }
 
@@ -234,7 +234,7 @@ fn brokers(options: &BenchOptions) -> Result<Vec<BrokerSpec>, Failure> {
 
 /// An invalid option value.
 #[derive(Debug, thiserror::Error)]
-enum ValueError {
+enum InvalidOptionValue {
     #[error("expected NAME=ADDRESS, such as mosquitto=localhost:1884")]
     MissingName,
     #[error("{0}")]
@@ -250,34 +250,37 @@ enum ValueError {
 }
 
 /// Parses `NAME=ADDRESS[,ADDRESS...]`.
-fn parse_beside(text: &str) -> Result<BrokerSpec, ValueError> {
+fn parse_beside(text: &str) -> Result<BrokerSpec, InvalidOptionValue> {
     let (name, addresses) =
-        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or(ValueError::MissingName)?;
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or(InvalidOptionValue::MissingName)?;
     let addresses: Result<Vec<Address>, _> = addresses.split(',').map(str::parse).collect();
-    let addresses = addresses.map_err(ValueError::Address)?;
+    let addresses = addresses.map_err(InvalidOptionValue::Address)?;
     Ok(BrokerSpec { name: name.to_owned(), addresses, processes: Vec::new() })
 }
 
 /// Parses `[NAME=]PID`.
-fn parse_process(text: &str) -> Result<(Option<String>, u32), ValueError> {
+fn parse_process(text: &str) -> Result<(Option<String>, u32), InvalidOptionValue> {
     let (name, number) = match text.rsplit_once('=') {
         Some((name, number)) => (Some(name.to_owned()), number),
         None => (None, text),
     };
-    let number = number.parse().map_err(|_| ValueError::Pid)?;
+    let number = number.parse().map_err(|_| InvalidOptionValue::Pid)?;
     Ok((name, number))
 }
 
-fn parse_scale(text: &str) -> Result<f64, ValueError> {
-    text.parse::<f64>().ok().filter(|scale| *scale > 0.0 && *scale <= SCALE_MAX).ok_or(ValueError::Scale)
+fn parse_scale(text: &str) -> Result<f64, InvalidOptionValue> {
+    text.parse::<f64>()
+        .ok()
+        .filter(|scale| *scale > 0.0 && *scale <= SCALE_MAX)
+        .ok_or(InvalidOptionValue::Scale)
 }
 
 /// Parses a topic prefix, which must not contain wildcards or begin with `$`.
-fn parse_prefix(text: &str) -> Result<String, ValueError> {
+fn parse_prefix(text: &str) -> Result<String, InvalidOptionValue> {
     let text = text.trim_end_matches('/');
     match TopicName::parse(ByteString::from(text)) {
         Ok(_) if !text.starts_with('$') => Ok(text.to_owned()),
-        _ => Err(ValueError::Prefix),
+        _ => Err(InvalidOptionValue::Prefix),
     }
 }
 

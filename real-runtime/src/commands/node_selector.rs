@@ -1,7 +1,7 @@
 //! The connection options of all administrative commands, and the nodes that they select.
 
 use crate::commands::dev;
-use crate::commands::dev::DevArgs;
+use crate::commands::dev::DevClusterSettings;
 use crate::commands::runtime;
 use crate::commands::saved_connection::{self, SavedConnection};
 use clap::Args;
@@ -178,14 +178,16 @@ pub(super) fn check_is_no_connection_file(path: &Path) -> Result<(), Failure> {
 
 /// The admin socket of a node with the default configuration, or of a node of `quorate dev`.
 pub(super) fn local_socket() -> Option<FailoverClient> {
-    let mut dirs = [Config::default().data].into_iter().chain(dev::data_dirs(&DevArgs::default()));
+    let mut dirs = [Config::default().data].into_iter().chain(dev::data_dirs(&DevClusterSettings::default()));
     dirs.find(|data| socket::probe(data).is_ok())
         .map(|data| FailoverClient::new(vec![HttpClient::for_socket(&data)]))
 }
 
 /// The node at the default monitoring address, or a node of `quorate dev`.
 pub(super) fn local_listener() -> Option<FailoverClient> {
-    let address = first_listening([DEFAULT_ADDRESS].into_iter().chain(dev::dashboards(&DevArgs::default())))?;
+    let address = first_listening(
+        [DEFAULT_ADDRESS].into_iter().chain(dev::dashboards(&DevClusterSettings::default())),
+    )?;
     HttpClient::new(&address.to_string()).ok().map(|client| FailoverClient::new(vec![client]))
 }
 

@@ -1,4 +1,4 @@
-use super::dev::DevArgs;
+use super::dev::DevClusterSettings;
 use super::{Cli, Command, command, dispatch};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Member, MemberChange, NodeWeight};
@@ -12,9 +12,9 @@ fn parse(line: &str) -> Command {
     Cli::try_parse_from(line.split(' ')).expect("valid command line").command.expect("a subcommand")
 }
 
-fn dev(line: &str) -> DevArgs {
+fn dev(line: &str) -> DevClusterSettings {
     let Command::Dev(options) = parse(line) else { panic!("{line}") };
-    DevArgs::from_options(&options)
+    DevClusterSettings::from_options(&options)
 }
 
 fn serve(line: &str) -> ServeArgs {
@@ -35,14 +35,19 @@ fn the_command_line_is_well_defined() {
 
 #[test]
 fn dev_and_serve_have_defaults() {
-    assert_eq!(dev("quorate dev"), DevArgs::default());
+    assert_eq!(dev("quorate dev"), DevClusterSettings::default());
     assert_eq!(serve("quorate serve"), ServeArgs::default());
 }
 
 #[test]
 fn dev_takes_its_options() {
-    let expected =
-        DevArgs { nodes: 5, port: 2000, data: PathBuf::from("d"), restart: false, ..DevArgs::default() };
+    let expected = DevClusterSettings {
+        nodes: 5,
+        port: 2000,
+        data: PathBuf::from("d"),
+        restart: false,
+        ..DevClusterSettings::default()
+    };
     assert_eq!(dev("quorate dev --nodes 5 --port 2000 --data d --no-restart"), expected);
     for wrong in ["--nodes 0", "--nodes 17", "--port 0", "--port 65001"] {
         let line = format!("quorate dev {wrong}");

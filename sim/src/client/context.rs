@@ -1,9 +1,9 @@
 //! The resources that a simulated client borrows, and the commands that it gives to the simulated network.
 
 use super::store::SessionStore;
-use crate::context::{CoreClock, SimContext};
+use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::EventKind;
-use crate::measure::Reading;
+use crate::measure::SentReading;
 use crate::scenario::{FaultKind, StepId, StepProgress};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
@@ -59,7 +59,7 @@ pub(crate) struct ClientTraffic {
     /// The time of the latest packet, other than pings and the nodes' `$SYS` reports.
     pub(crate) last_packet_at: Instant,
     /// The messages that the clients' applications produced. `None` unless the run measures performance.
-    pub(crate) readings: Option<Vec<Reading>>,
+    pub(crate) readings: Option<Vec<SentReading>>,
 }
 
 /// The resources that a client borrows while it handles an event.

@@ -5,7 +5,7 @@ use super::request::{Request, RequestKind};
 use super::wire::Login;
 use super::{ClientCommand, ClientContext, SimClient, wire};
 use crate::history::{Ack, ClosedBy, Connect, EventKind, Packet, Publish, QoS, Version};
-use crate::measure::Reading;
+use crate::measure::SentReading;
 use crate::scenario::{ProtocolViolation, PublishSpec, StepId, StepProgress};
 use broker_core::time::Duration;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ impl SimClient {
 
     pub(super) fn record_reading(&self, cx: &mut ClientContext<'_>, number: Option<u32>, qos: QoS) {
         let reading =
-            Reading { client: self.number, number, at: cx.now(), qos, is_online: self.wants_connection };
+            SentReading { client: self.number, number, at: cx.now(), qos, is_online: self.wants_connection };
         if let Some(readings) = &mut cx.traffic.readings {
             readings.push(reading);
         }

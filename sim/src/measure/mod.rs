@@ -57,7 +57,7 @@ pub struct ClientLibrary {
 #[derive(Clone, Debug)]
 pub struct CpuModel {
     /// The CPU time of each operation, in microseconds.
-    pub costs_us: PerOperation,
+    pub costs_us: PerCpuOperation,
     /// The CPU time that a node gets in each period, and that period, as in a Linux cgroup.
     pub quota: Option<(Duration, Duration)>,
     /// The time from which operations cost CPU time.
@@ -84,7 +84,7 @@ pub struct SecurityCosts {
 
 /// A count or a cost for each kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct PerOperation {
+pub struct PerCpuOperation {
     /// Iterations of the node's event loop.
     pub turns: f64,
     /// Socket reads and writes. Each socket has at most one read and one write per event loop iteration.
@@ -103,39 +103,41 @@ pub struct PerOperation {
     pub forwards: f64,
 }
 
-impl PerOperation {
-    /// The number of kinds of operations, which is the number of fields of [`PerOperation`].
+impl PerCpuOperation {
+    /// The number of kinds of operations, which is the number of fields of [`PerCpuOperation`].
     pub const KINDS: usize = 8;
 
     /// The value for each kind of operation, in the order in which the fields are declared.
     pub fn to_array(self) -> [f64; Self::KINDS] {
-        let PerOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards } = self;
+        let PerCpuOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards } = self;
         [turns, socket_calls, packets, frames, entries, syncs, queues, forwards]
     }
 
-    /// The inverse of [`PerOperation::to_array`].
+    /// The inverse of [`PerCpuOperation::to_array`].
     pub fn from_array(values: [f64; Self::KINDS]) -> Self {
         let [turns, socket_calls, packets, frames, entries, syncs, queues, forwards] = values;
-        PerOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards }
+        PerCpuOperation { turns, socket_calls, packets, frames, entries, syncs, queues, forwards }
     }
 
     /// The CPU time of these operations, in microseconds.
-    pub fn cost_us(self, costs_us: PerOperation) -> f64 {
+    pub fn cost_us(self, costs_us: PerCpuOperation) -> f64 {
         self.to_array().iter().zip(costs_us.to_array()).map(|(count, cost)| count * cost).sum()
     }
 }
 
-impl std::ops::Add for PerOperation {
+impl std::ops::Add for PerCpuOperation {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        PerOperation::from_array(std::array::from_fn(|kind| self.to_array()[kind] + other.to_array()[kind]))
+        PerCpuOperation::from_array(std::array::from_fn(|kind| {
+            self.to_array()[kind] + other.to_array()[kind]
+        }))
     }
 }
 
 /// A message that an application produced. Its client may send it later, or never.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading {
+pub struct SentReading {
     /// The publisher.
     pub client: ClientIndex,
     /// The publisher's sequence number for the message. `None` if the client's buffer was full.
@@ -152,9 +154,9 @@ pub struct Reading {
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
     /// All messages that the clients' applications produced, in chronological order.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<SentReading>,
     /// The counts of each node's CPU-consuming operations, in the order of the topology.
-    pub operations: Vec<PerOperation>,
+    pub operations: Vec<PerCpuOperation>,
     /// The CPU time of each node in each second of the run, up to its last busy one. It includes
     /// [`SecurityCosts`].
     pub cpu_time: Vec<Vec<Duration>>,

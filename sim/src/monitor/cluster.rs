@@ -6,7 +6,7 @@ use super::group::{GroupHistory, HighestCommit, describe, names_group};
 use super::image::{ReplayedNode, ReplayedReplica, describe_vote};
 use super::journal::position;
 use super::prefixes::{RecordKind, TruncationKind};
-use super::reference::MachineState;
+use super::reference::GroupStateMachine;
 use super::replica::{BaseStateOrigin, ReplicaTracker, check_applied};
 use super::snapshots::SnapshotCheck;
 use super::{CheckResult, elections, membership};
@@ -17,7 +17,9 @@ use crate::history::StateInvariant::{
 use crate::history::{StateViolation, group_name};
 use broker_core::Output;
 use broker_core::ids::{LogIndex, Lsn, NodeId, ShardId, Term};
-use broker_core::internal::inspect::{self, MemberRecord, MemberSnapshot, RaftClaim, RaftView, ReplicaView};
+use broker_core::internal::inspect::{
+    self, MemberRecord, MemberSnapshot, RaftView, ReplicaView, SenderStateClaim,
+};
 use broker_core::internal::replication::replica::SnapshotMeta;
 use broker_core::membership::{ClusterMetadata, META, ShardMap};
 use broker_core::time::{Duration, Instant};
@@ -316,7 +318,7 @@ impl ClusterMonitor {
     pub(super) fn check_across_shards(&mut self) -> CheckResult {
         let mut shards = Vec::new();
         for (_, history) in self.groups.iter_mut().filter(|(group, _)| **group != META) {
-            if let MachineState::Shard(state) = history.reference.state_at(history.reference.last())? {
+            if let GroupStateMachine::Shard(state) = history.reference.state_at(history.reference.last())? {
                 shards.push(state);
             }
         }
@@ -387,8 +389,9 @@ impl ClusterMonitor {
         if let Some(history) = self.groups.get_mut(&group) {
             return check.raft(group, base, chunks, history);
         }
-        let initial =
-            MachineState::restore(group, self.placement, chunks).ok().filter(|_| base.index == BOOTSTRAP);
+        let initial = GroupStateMachine::restore(group, self.placement, chunks)
+            .ok()
+            .filter(|_| base.index == BOOTSTRAP);
         let initial = initial
             .ok_or_else(|| check.violation(format!("is no initial state of {}", group_name(group))))?;
         self.groups.insert(group, GroupHistory::new(group, base, initial));
@@ -449,16 +452,16 @@ impl ClusterMonitor {
         peer: NodeId,
         group: ShardId,
         term: Term,
-        claim: RaftClaim,
+        claim: SenderStateClaim,
     ) -> CheckResult {
         let empty = ReplayedReplica::default();
         let image =
             self.members.get(&node).and_then(|member| member.durable.replicas.get(&group)).unwrap_or(&empty);
         let (message, is_durable) = match claim {
-            RaftClaim::Term => ("a Raft message", true),
-            RaftClaim::VoteRequest => ("a vote request", image.vote == Some(node)),
-            RaftClaim::Vote => ("a vote", image.vote == Some(peer)),
-            RaftClaim::Stored(index) => {
+            SenderStateClaim::Term => ("a Raft message", true),
+            SenderStateClaim::VoteRequest => ("a vote request", image.vote == Some(node)),
+            SenderStateClaim::Vote => ("a vote", image.vote == Some(peer)),
+            SenderStateClaim::Stored(index) => {
                 let last = if image.exists { image.last() } else { image.removed_at };
                 ("an acknowledgement of entries", index <= last)
             }
@@ -485,7 +488,7 @@ impl ClusterMonitor {
         let Some(history) = self.groups.get_mut(&shard) else { return Ok(()) };
         let last = history.reference.last();
         match history.reference.state_at(last)? {
-            MachineState::Shard(state) if state.refers_to_segment(id) => {
+            GroupStateMachine::Shard(state) if state.refers_to_segment(id) => {
                 let message = format!(
                     "node {node} tells node {peer} that a live segment of {} is obsolete; the state at index \
                      {last} refers to {id:?}",

@@ -7,29 +7,29 @@ use super::group::{GroupHistory, describe};
 use crate::history::StateInvariant::{ElectionSafety, MembershipAgrees, StateConsistent};
 use crate::history::{StateViolation, group_name};
 use broker_core::ids::{LogIndex, NodeId, Term};
-use broker_core::internal::inspect::{RaftClaim, ReplicaView};
+use broker_core::internal::inspect::{ReplicaView, SenderStateClaim};
 
 /// Records and checks the vote, vote request or acknowledgement in a Raft message from `node` to `peer`. The
 /// synced log of `node` ends at `end`.
 pub(super) fn on_claim(
     (node, peer): (NodeId, NodeId),
     term: Term,
-    claim: RaftClaim,
+    claim: SenderStateClaim,
     end: (Term, LogIndex),
     history: &mut GroupHistory,
 ) -> CheckResult {
     match claim {
-        RaftClaim::Term => Ok(()),
-        RaftClaim::Stored(index) => {
+        SenderStateClaim::Term => Ok(()),
+        SenderStateClaim::Stored(index) => {
             let acknowledged = history.acknowledged.entry(node).or_default();
             *acknowledged = index.max(*acknowledged);
             Ok(())
         }
-        RaftClaim::VoteRequest => {
+        SenderStateClaim::VoteRequest => {
             history.candidates.entry((term, node)).or_insert(end);
             history.on_vote(node, term, node)
         }
-        RaftClaim::Vote => {
+        SenderStateClaim::Vote => {
             history.on_vote(node, term, peer)?;
             check_vote((node, peer), term, end, history)
         }

@@ -5,7 +5,7 @@
 
 use super::CheckResult;
 use super::cluster::ClusterMonitor;
-use super::reference::MachineState;
+use super::reference::GroupStateMachine;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::TopicFilter;
 use broker_core::broker::Node;
@@ -23,7 +23,7 @@ pub(super) fn check_subscriptions(cluster: &mut ClusterMonitor, node: NodeId, co
         else {
             continue;
         };
-        let MachineState::Shard(state) = history.reference.state_at(history.reference.last())? else {
+        let GroupStateMachine::Shard(state) = history.reference.state_at(history.reference.last())? else {
             continue;
         };
         // Skips a gateway whose state the shard has discarded: a node that was paused learns of that only

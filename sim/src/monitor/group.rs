@@ -1,6 +1,6 @@
 //! The history of one Raft group over all nodes: its leaders, votes, entries and configurations.
 
-use super::reference::{MachineState, ReferenceReplay};
+use super::reference::{GroupStateMachine, ReferenceReplay};
 use crate::history::StateInvariant::{ElectionSafety, LogMatching, MembershipAgrees};
 use crate::history::{StateViolation, group_name};
 use broker_core::ids::{LogIndex, NodeId, ShardId, Term};
@@ -41,7 +41,7 @@ pub(super) struct GroupHistory {
 
 impl GroupHistory {
     /// Begins the history of a Raft group from its bootstrap snapshot `base`, which is at index 1.
-    pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: MachineState) -> Self {
+    pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: GroupStateMachine) -> Self {
         GroupHistory {
             reference: ReferenceReplay::new(group_name(group), base.index, state),
             commit: HighestCommit { index: base.index, term: base.term, in_term: base.term },

@@ -10,7 +10,7 @@ use crate::history::{StateInvariant, StateViolation};
 use broker_core::broker::Node;
 use broker_core::ids::NodeId;
 use broker_core::internal::inspect::{LeaderView, QueueView, StateView, StreamView};
-use broker_core::internal::shard::{FencingToken, Producer, SessionRecord};
+use broker_core::internal::shard::{FencingToken, RequestSender, SessionRecord};
 use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Input, Output};
@@ -150,7 +150,7 @@ fn disagreement(
         ));
     }
     // The shard may have discarded the gateway's state. A node that was paused learns of that only later.
-    let is_known = leader.state.last_sequence(Producer::Gateway(stream.gateway)) > 0;
+    let is_known = leader.state.last_sequence(RequestSender::Gateway(stream.gateway)) > 0;
     let mut queues = stream
         .queues
         .iter()
@@ -212,7 +212,7 @@ fn clean_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<St
 fn request_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<String> {
     let is_held = |sequence: &&u64| leader.held_answers.contains(&(stream.gateway, **sequence));
     if let Some(sequence) = stream.in_flight.iter().find(|sequence| !is_held(sequence)) {
-        let applied = leader.state.last_sequence(Producer::Gateway(stream.gateway));
+        let applied = leader.state.last_sequence(RequestSender::Gateway(stream.gateway));
         return Some(format!(
             "the gateway waits for an answer that is not in transit; request {sequence} is unanswered, and \
              the shard has applied {applied} requests"

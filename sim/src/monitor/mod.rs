@@ -35,7 +35,7 @@ mod tests;
 
 pub(crate) use crash_points::MonitoredDisk;
 
-use crate::context::{CoreClock, SimContext};
+use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::{EventKind, StateInvariant, StateViolation};
 use crate::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 use broker_core::broker::Node;
@@ -49,7 +49,7 @@ use cluster::ClusterMonitor;
 use crash_points::CrashPoints;
 use journal::WalJournal;
 use links::LinkCounters;
-use prefixes::PrefixSampler;
+use prefixes::WalTruncationSampler;
 use progress::{OutstandingWork, ProgressMonitor};
 use sans_io_sim::disk::Disk;
 use standalone::StandaloneMonitor;
@@ -86,7 +86,7 @@ pub(crate) struct StateMonitor {
     /// The parameters with which each member last started, for trial restarts from prefixes of its WAL.
     setups: BTreeMap<NodeId, Setup>,
     /// Chooses the WAL prefixes for trial restarts. Created with the seed of the first member that starts.
-    sampler: Option<PrefixSampler>,
+    sampler: Option<WalTruncationSampler>,
     crash_points: CrashPoints,
 }
 
@@ -166,7 +166,7 @@ impl StateMonitor {
                     .try_for_each(|replica| standalone.on_start(recovered, journal, replica));
             };
             let cluster = monitor.cluster.get_or_insert_with(|| ClusterMonitor::new(metadata.placement()));
-            monitor.sampler.get_or_insert_with(|| PrefixSampler::new(setup.seed));
+            monitor.sampler.get_or_insert_with(|| WalTruncationSampler::new(setup.seed));
             monitor.setups.insert(node, setup);
             cluster.on_start(node, journal.last(), core.boot_epoch(), metadata, &replicas)
         });

@@ -94,15 +94,15 @@ impl RecordKind {
 /// Chooses the WAL prefixes for trial restarts. The more often a pair of record kinds occurs around the
 /// truncation point, the less often it is tried.
 #[derive(Debug)]
-pub(super) struct PrefixSampler {
+pub(super) struct WalTruncationSampler {
     rng: Rng,
     occurrences: BTreeMap<TruncationKind, u64>,
     trials: u32,
 }
 
-impl PrefixSampler {
+impl WalTruncationSampler {
     pub(super) fn new(seed: u64) -> Self {
-        PrefixSampler {
+        WalTruncationSampler {
             rng: Rng::from_seed(seed).fork("WAL prefixes"),
             occurrences: BTreeMap::new(),
             trials: 0,
@@ -182,7 +182,7 @@ fn check_state(replica: ReplicaView<'_>, groups: &mut BTreeMap<ShardId, GroupHis
 #[cfg(test)]
 mod tests {
     use super::RecordKind::{Entries, HardState, InstalledSnapshot};
-    use super::{BTreeMap, PrefixSampler, ReplayedNode, TRIALS_MAX, try_start};
+    use super::{BTreeMap, ReplayedNode, TRIALS_MAX, WalTruncationSampler, try_start};
     use crate::scenario::Scenario;
     use broker_core::Setup;
     use broker_core::ids::{Lsn, ShardId, Term};
@@ -208,7 +208,7 @@ mod tests {
     #[test]
     fn a_rare_cut_is_tried_although_frequent_cuts_precede_it() {
         let is_tried = |seed: &u64| {
-            let mut sampler = PrefixSampler::new(*seed);
+            let mut sampler = WalTruncationSampler::new(*seed);
             let frequent = (0..5_000).filter(|_| sampler.is_due((Entries, HardState))).count();
             assert!(frequent < TRIALS_MAX as usize, "seed {seed}");
             sampler.is_due((InstalledSnapshot, HardState))

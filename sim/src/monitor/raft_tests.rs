@@ -3,12 +3,12 @@
 use super::crash_points::CrashPoints;
 use super::group::GroupHistory;
 use super::journal::WalJournal;
-use super::reference::MachineState;
+use super::reference::GroupStateMachine;
 use super::{CheckResult, elections, membership};
 use crate::disk::SimDisk;
 use crate::scenario::Scenario;
 use broker_core::ids::{LogIndex, Lsn, NodeId, ShardId, Term};
-use broker_core::internal::inspect::RaftClaim;
+use broker_core::internal::inspect::SenderStateClaim;
 use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
 use broker_core::internal::shard::ShardState;
 use broker_core::membership::{ClusterMetadata, Member};
@@ -23,7 +23,7 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataDirId(1), segment_bytes: 4_096 };
 
 fn group(voters: &[NodeId]) -> GroupHistory {
-    let state = MachineState::Shard(Box::new(ShardState::standalone()));
+    let state = GroupStateMachine::Shard(Box::new(ShardState::standalone()));
     GroupHistory::new(ShardId(0), &SnapshotMeta::of_new_group(voters), state)
 }
 
@@ -48,11 +48,17 @@ fn a_vote_needs_a_log_that_is_no_newer_than_that_of_the_candidate() {
         elections::on_claim(
             (one, two),
             Term(5),
-            RaftClaim::VoteRequest,
+            SenderStateClaim::VoteRequest,
             (Term(3), LogIndex(9)),
             &mut history,
         )?;
-        elections::on_claim((two, one), Term(5), RaftClaim::Vote, (Term(term), LogIndex(index)), &mut history)
+        elections::on_claim(
+            (two, one),
+            Term(5),
+            SenderStateClaim::Vote,
+            (Term(term), LogIndex(index)),
+            &mut history,
+        )
     };
     assert_eq!(vote((3, 9)).and(vote((2, 20))), Ok(()));
     assert_fails(vote((3, 10)), "outdated log");

@@ -22,33 +22,35 @@ const VALUE_CHARS_MAX: usize = 240;
 
 /// An owned state of a shard or of the meta group.
 #[derive(Clone, Debug)]
-pub(super) enum MachineState {
+pub(super) enum GroupStateMachine {
     Shard(Box<ShardState>),
     Meta(Box<ClusterMetadata>),
 }
 
-impl MachineState {
+impl GroupStateMachine {
     /// Restores the snapshot of `group`. A shard's snapshot without chunks is the empty state.
     pub(super) fn restore(
         group: ShardId,
         placement: ShardMap,
         chunks: &[Bytes],
-    ) -> Result<MachineState, String> {
+    ) -> Result<GroupStateMachine, String> {
         panics::guarded(|| match group {
             META => inspect::restore_meta(&chunks.concat())
-                .map(|metadata| MachineState::Meta(Box::new(metadata)))
+                .map(|metadata| GroupStateMachine::Meta(Box::new(metadata)))
                 .map_err(|error| error.to_string()),
-            _ if chunks.is_empty() => Ok(MachineState::Shard(Box::new(ShardState::new(group, placement)))),
+            _ if chunks.is_empty() => {
+                Ok(GroupStateMachine::Shard(Box::new(ShardState::new(group, placement))))
+            }
             _ => ShardState::restore(chunks, placement)
-                .map(|state| MachineState::Shard(Box::new(state)))
+                .map(|state| GroupStateMachine::Shard(Box::new(state)))
                 .map_err(|error| error.to_string()),
         })?
     }
 
     pub(super) fn view(&self) -> StateView<'_> {
         match self {
-            MachineState::Shard(state) => StateView::Shard(state),
-            MachineState::Meta(metadata) => StateView::Meta(metadata),
+            GroupStateMachine::Shard(state) => StateView::Shard(state),
+            GroupStateMachine::Meta(metadata) => StateView::Meta(metadata),
         }
     }
 
@@ -56,13 +58,13 @@ impl MachineState {
         let _muted = markers::install(Rc::new(NoHooks));
         let mut effects = Vec::new();
         commands.try_for_each(|command| match self {
-            MachineState::Shard(state) => {
+            GroupStateMachine::Shard(state) => {
                 let entry = local::decode_entry(command).map_err(|_| "an entry cannot be decoded")?;
                 state.apply(&entry, &mut effects);
                 effects.clear();
                 Ok(())
             }
-            MachineState::Meta(metadata) => {
+            GroupStateMachine::Meta(metadata) => {
                 inspect::apply_meta_entry(metadata, command).map(drop).map_err(|error| error.to_string())
             }
         })
@@ -93,15 +95,15 @@ pub(super) enum StatePosition {
 pub(super) struct ReferenceReplay {
     /// The name of the state machine in violation messages.
     pub(super) name: String,
-    initial: (LogIndex, MachineState),
+    initial: (LogIndex, GroupStateMachine),
     /// The command at each index after the initial state. `None` for entries that do not change the state.
     commands: Vec<Option<Bytes>>,
     /// Recent states, each of which has passed [`ShardState::check`].
-    checkpoints: VecDeque<(LogIndex, MachineState)>,
+    checkpoints: VecDeque<(LogIndex, GroupStateMachine)>,
 }
 
 impl ReferenceReplay {
-    pub(super) fn new(name: String, index: LogIndex, state: MachineState) -> Self {
+    pub(super) fn new(name: String, index: LogIndex, state: GroupStateMachine) -> Self {
         ReferenceReplay { name, initial: (index, state), commands: Vec::new(), checkpoints: VecDeque::new() }
     }
 
@@ -121,7 +123,7 @@ impl ReferenceReplay {
     }
 
     /// The state at `index`, which must not be beyond the log.
-    pub(super) fn state_at(&mut self, index: LogIndex) -> Result<&MachineState, StateViolation> {
+    pub(super) fn state_at(&mut self, index: LogIndex) -> Result<&GroupStateMachine, StateViolation> {
         if let Some(position) = self.checkpoints.iter().position(|(at, _)| *at == index) {
             return Ok(&self.checkpoints[position].1);
         }
@@ -168,7 +170,7 @@ impl ReferenceReplay {
     /// Finds the index nearest to `near` whose state equals `found` in every field. Replays the whole log, so
     /// it is only for the explanation of a violation.
     pub(super) fn locate(&self, found: StateView<'_>, near: LogIndex) -> Option<StatePosition> {
-        let equals = |state: &MachineState| match (state.view(), found) {
+        let equals = |state: &GroupStateMachine| match (state.view(), found) {
             (StateView::Shard(state), StateView::Shard(found)) => state.first_difference(found).is_none(),
             (StateView::Meta(state), StateView::Meta(found)) => state == found,
             _ => false,
@@ -224,10 +226,10 @@ pub(super) fn operation_name(command: &[u8]) -> String {
 /// The first request among the `commands` that follow `state`, if it precedes the shard's rise to
 /// [`FeatureLevel::OLDEST_SERVED`].
 fn request_below_oldest_level<'a>(
-    state: &MachineState,
+    state: &GroupStateMachine,
     commands: impl Iterator<Item = &'a Bytes>,
 ) -> Option<&'a Bytes> {
-    let MachineState::Shard(state) = state else { return None };
+    let GroupStateMachine::Shard(state) = state else { return None };
     let mut level = state.level();
     for command in commands {
         if level >= FeatureLevel::OLDEST_SERVED {
@@ -244,8 +246,8 @@ fn request_below_oldest_level<'a>(
 }
 
 /// The assertion of [`ShardState::check`] that `state` fails.
-fn failed_assertion(state: &MachineState) -> Option<String> {
-    let MachineState::Shard(state) = state else { return None };
+fn failed_assertion(state: &GroupStateMachine) -> Option<String> {
+    let GroupStateMachine::Shard(state) = state else { return None };
     panics::guarded(|| state.check()).err().map(|panic| describe_assertion(&panic))
 }
 

@@ -38,7 +38,7 @@ impl fmt::Display for BaseStateOrigin {
 
 /// The point at which a replica last matched the reference replay of the committed log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LastMatch {
+pub(super) struct LastReferenceMatch {
     pub(super) index: LogIndex,
     origin: BaseStateOrigin,
 }
@@ -68,9 +68,9 @@ pub(super) struct ReplicaTracker {
     /// The end of the log that the replica replays after its restart.
     replay_end: LogIndex,
     /// The last point at which the replica's state, and its membership in raft-rs, matched the committed log.
-    pub(super) state_agreed: Option<LastMatch>,
+    pub(super) state_agreed: Option<LastReferenceMatch>,
     /// The last point at which the membership in the replica's log storage matched the committed log.
-    pub(super) members_agreed: Option<LastMatch>,
+    pub(super) members_agreed: Option<LastReferenceMatch>,
 }
 
 impl ReplicaTracker {
@@ -95,14 +95,20 @@ impl ReplicaTracker {
 
     /// Notes that the stored membership is correct at `index`.
     pub(super) fn on_members_agree(&mut self, index: LogIndex) {
-        self.members_agreed = Some(LastMatch { index, origin: self.origin });
+        self.members_agreed = Some(LastReferenceMatch { index, origin: self.origin });
     }
 
     /// Describes how the replica got to `index` from `agreed`, where it last matched the committed log.
-    pub(super) fn transition(&self, agreed: Option<LastMatch>, index: LogIndex) -> DivergenceContext {
+    pub(super) fn transition(
+        &self,
+        agreed: Option<LastReferenceMatch>,
+        index: LogIndex,
+    ) -> DivergenceContext {
         const APPLYING: &str = "applying entries";
         let origin = self.origin;
-        if let Some(LastMatch { index: agreed, .. }) = agreed.filter(|agreed| agreed.origin == origin) {
+        if let Some(LastReferenceMatch { index: agreed, .. }) =
+            agreed.filter(|agreed| agreed.origin == origin)
+        {
             let kind = if agreed < index { APPLYING } else { "a change without an entry" };
             let steps = format!("the replica {origin}, and still agreed at index {agreed}");
             return DivergenceContext { kind, installed: None, steps };
@@ -146,7 +152,7 @@ impl ReplicaTracker {
             self.compare_at = self.compare_at.min(self.replay_end);
         }
         let Some(difference) = reference.compare(index, replica.state)? else {
-            self.state_agreed = Some(LastMatch { index, origin: self.origin });
+            self.state_agreed = Some(LastReferenceMatch { index, origin: self.origin });
             return Ok(());
         };
         let DivergenceContext { kind, steps, .. } = self.transition(self.state_agreed, index);

@@ -4,7 +4,7 @@
 use super::difference::FirstDifference;
 use super::group::{GroupHistory, describe};
 use super::image::ReplayedNode;
-use super::reference::{MachineState, ReferenceReplay, StatePosition};
+use super::reference::{GroupStateMachine, ReferenceReplay, StatePosition};
 use crate::history::{StateInvariant, StateViolation, group_name};
 use broker_core::ids::{LogIndex, ShardId};
 use broker_core::internal::inspect::MemberSnapshot;
@@ -31,7 +31,7 @@ impl SnapshotCheck {
     ) -> Result<(), StateViolation> {
         if index > reference.last() {
             let (name, last) = (&reference.name, reference.last());
-            let restored = MachineState::restore(group, self.placement, chunks).ok();
+            let restored = GroupStateMachine::restore(group, self.placement, chunks).ok();
             if let Some(StatePosition::At(actual)) =
                 restored.and_then(|state| reference.locate(state.view(), index))
             {
@@ -43,7 +43,7 @@ impl SnapshotCheck {
         }
         // An inconsistent state cannot be restored exactly, and is the more specific finding.
         reference.state_at(index)?;
-        let restored = MachineState::restore(group, self.placement, chunks).map_err(|error| {
+        let restored = GroupStateMachine::restore(group, self.placement, chunks).map_err(|error| {
             self.violation(format!("cannot be restored for {}; at index {index}: {error}", reference.name))
         })?;
         let Some(FirstDifference { field, values }) = reference.compare(index, restored.view())? else {

@@ -1,7 +1,7 @@
 //! Checks a node that stores its state alone: a single node, or a node of a federation.
 
 use super::journal::WalJournal;
-use super::reference::{MachineState, ReferenceReplay, operation_name};
+use super::reference::{GroupStateMachine, ReferenceReplay, operation_name};
 use super::replica::{BaseStateOrigin, ReplicaTracker};
 use super::snapshots::SnapshotCheck;
 use crate::history::{StateInvariant, StateViolation};
@@ -24,7 +24,7 @@ pub(super) struct StandaloneMonitor {
 
 impl StandaloneMonitor {
     pub(super) fn new(node: NodeId, durability: Durability) -> Self {
-        let state = MachineState::Shard(Box::new(ShardState::standalone()));
+        let state = GroupStateMachine::Shard(Box::new(ShardState::standalone()));
         let reference = ReferenceReplay::new("the shard".to_owned(), LogIndex(0), state);
         StandaloneMonitor { node, durability, reference, tracker: ReplicaTracker::default() }
     }

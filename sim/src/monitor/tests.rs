@@ -5,7 +5,7 @@ use super::difference::FirstDifference;
 use super::group::{GroupHistory, names_group, reconfigured};
 use super::journal::WalJournal;
 use super::membership;
-use super::reference::MachineState;
+use super::reference::GroupStateMachine;
 use super::replica::{BaseStateOrigin, ReplicaTracker};
 use crate::history::{EventKind, QoS, StateInvariant, StateViolation, Subscription, Version};
 use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, Trigger};
@@ -210,7 +210,7 @@ fn a_snapshot_of_another_index_is_not_blamed_on_a_field() {
 
 #[test]
 fn a_wrong_membership_names_the_transition_and_the_wrong_copy() {
-    let (node, state) = (NodeId(1), MachineState::Shard(Box::new(ShardState::standalone())));
+    let (node, state) = (NodeId(1), GroupStateMachine::Shard(Box::new(ShardState::standalone())));
     let base = SnapshotMeta::of_new_group(&[node, NodeId(2)]);
     let history = GroupHistory::new(ShardId(0), &base, state);
     let (right, wrong, empty) =
@@ -257,7 +257,7 @@ fn a_replica_that_stays_behind_is_found_although_clients_are_served() {
 #[test]
 fn a_group_history_rejects_second_votes_and_changed_entries() {
     let [one, two, three] = [1, 2, 3].map(NodeId);
-    let state = MachineState::Shard(Box::new(ShardState::standalone()));
+    let state = GroupStateMachine::Shard(Box::new(ShardState::standalone()));
     let mut group = GroupHistory::new(ShardId(0), &SnapshotMeta::of_new_group(&[one, two, three]), state);
     assert_eq!(group.on_vote(one, Term(2), two).and(group.on_vote(one, Term(3), three)), Ok(()));
     assert_finds(group.on_vote(one, Term(2), three).err(), StateInvariant::ElectionSafety, &["voted twice"]);

@@ -22,7 +22,7 @@ use broker_core::ids::ConnId;
 use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use client_actions::ClientActions;
-use sans_io_sim::nemesis::{FaultInjection, Nemesis, NemesisStep, PointVisit};
+use sans_io_sim::nemesis::{FaultInjection, InjectionPointVisit, Nemesis, NemesisStep};
 use sans_io_sim::world::HistoryEntry;
 use sans_io_sim::{Node, Rng};
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,7 +170,7 @@ impl BrokerNemesis {
 
     fn ask_engine(&mut self, scenario: &Scenario, now: Instant, point: FaultPoint) {
         let (kind, site) = point.site.to_engine();
-        let visit = PointVisit {
+        let visit = InjectionPointVisit {
             peer: point.peer,
             hazard: point.site.hazard(!self.unsynced.is_empty()),
             reach_percent: if let InjectionSite::Marker(marker) = point.site {
@@ -179,7 +179,7 @@ impl BrokerNemesis {
                 None
             },
             unsynced: &self.unsynced,
-            ..PointVisit::new(time::to_engine(now), site, kind, point.node)
+            ..InjectionPointVisit::new(time::to_engine(now), site, kind, point.node)
         };
         for step in self.engine.at_point(&visit) {
             match step {

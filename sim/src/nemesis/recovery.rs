@@ -7,7 +7,7 @@ use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
 use broker_core::internal::markers::Marker;
 use broker_core::time::Duration;
 use sans_io_sim::Rng;
-use sans_io_sim::nemesis::{Limits, TimeScale};
+use sans_io_sim::nemesis::{FaultDurationClass, Limits};
 
 /// A fault, with the delay before its start and its duration.
 pub(super) type PlannedFault = (Duration, FaultKind, Duration);
@@ -33,14 +33,20 @@ pub(super) fn plan(
     rng: &mut Rng,
 ) -> Vec<PlannedFault> {
     // Usually long enough for the node to catch up.
-    let delay = limits.duration(if rng.chance(1, 4) { TimeScale::Short } else { TimeScale::Medium }, rng);
+    let delay = limits
+        .duration(if rng.chance(1, 4) { FaultDurationClass::Short } else { FaultDurationClass::Medium }, rng);
     match scenario.architecture {
         Architecture::Ownership { replicas, .. } if !targets.others.is_empty() => match rng.below(8) {
             0 => restart(targets, delay, limits, rng),
             1..4 => {
                 let mut plan = restart(targets, delay, limits, rng);
                 let restarted = plan.last().map_or(delay, |(delay, _, outage)| *delay + *outage);
-                plan.extend(lead(targets, restarted + limits.duration(TimeScale::Medium, rng), limits, rng));
+                plan.extend(lead(
+                    targets,
+                    restarted + limits.duration(FaultDurationClass::Medium, rng),
+                    limits,
+                    rng,
+                ));
                 plan
             }
             4..7 => lead(targets, delay, limits, rng),
@@ -58,7 +64,7 @@ fn restart(
     rng: &mut Rng,
 ) -> Vec<PlannedFault> {
     let crash = rng.pick(&[FaultKind::Kill { node }, FaultKind::PowerLoss { node }]).clone();
-    let outage = limits.duration(TimeScale::Medium, rng) / 2;
+    let outage = limits.duration(FaultDurationClass::Medium, rng) / 2;
     if rng.chance(2, 3) {
         return vec![(delay, crash, outage)];
     }
@@ -72,7 +78,7 @@ fn restart(
 /// Makes all other nodes keep transferring their Raft leaderships, so that the target node becomes the
 /// leader.
 fn lead(targets: &ActionTargets, delay: Duration, limits: &Limits, rng: &mut Rng) -> Vec<PlannedFault> {
-    let duration = limits.duration(TimeScale::Long, rng);
+    let duration = limits.duration(FaultDurationClass::Long, rng);
     let point = BuggifyPoint::EarlyLeadershipTransfer;
     let transfer = |node| (delay, FaultKind::Buggify { point, node: Some(node), one_in: 1 }, duration);
     targets.others.iter().copied().map(transfer).collect()
@@ -87,7 +93,7 @@ fn bare_majority(
     rng: &mut Rng,
 ) -> Vec<PlannedFault> {
     let tolerated = (replicas.min(targets.others.len() + 1).saturating_sub(1) / 2).max(1);
-    let duration = limits.duration(TimeScale::Long, rng);
+    let duration = limits.duration(FaultDurationClass::Long, rng);
     targets.others[..tolerated]
         .iter()
         .map(|node| (delay, FaultKind::Kill { node: *node }, duration))

@@ -4,7 +4,7 @@ use crate::history::ClientIndex;
 use broker_core::internal::markers::Marker;
 use sans_io_sim::Node;
 use sans_io_sim::fault::PointKind;
-use sans_io_sim::nemesis::{self, FaultHazard};
+use sans_io_sim::nemesis::{self, VulnerableMoment};
 
 /// The first bytes of PUBACK, PUBREC, PUBREL, PUBCOMP and SUBACK, without their flags.
 const ACKNOWLEDGEMENTS: [u8; 5] = [0x40, 0x50, 0x60, 0x70, 0x90];
@@ -51,13 +51,15 @@ impl InjectionSite {
         (kind, (kind as u64) << 32 | variant)
     }
 
-    pub(super) fn hazard(self, has_unsynced_writes: bool) -> Option<FaultHazard> {
+    pub(super) fn hazard(self, has_unsynced_writes: bool) -> Option<VulnerableMoment> {
         let acknowledges = match self {
-            InjectionSite::Marker(Marker::ConfigurationProposed) => return Some(FaultHazard::QuorumChange),
+            InjectionSite::Marker(Marker::ConfigurationProposed) => {
+                return Some(VulnerableMoment::QuorumChange);
+            }
             InjectionSite::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
             site => site == InjectionSite::Marker(Marker::VoteGranted),
         };
-        (acknowledges && has_unsynced_writes).then_some(FaultHazard::Acknowledgement)
+        (acknowledges && has_unsynced_writes).then_some(VulnerableMoment::Acknowledgement)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The environment of a broker process during one event.
 
 use crate::cluster_view::ClusterView;
-use crate::context::{CoreClock, NodeEvent, SimContext, SimEvent};
+use crate::context::{BrokerTimeScheduler, NodeEvent, SimContext, SimEvent};
 use crate::monitor::StateMonitor;
 use crate::scenario::{NodeSpec, Scenario};
 use crate::time;

@@ -5,7 +5,7 @@
 //! in the real runtime.
 
 use super::cpu_counts::{forwarded_count, packet_count, queue_count};
-use crate::measure::{CpuModel, PerOperation};
+use crate::measure::{CpuModel, PerCpuOperation};
 use broker_core::broker::Node;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
@@ -25,8 +25,8 @@ pub(crate) struct SimCpu {
     period_end: Instant,
     budget: Duration,
     /// The operations counted so far, whose CPU time is charged to the next event loop iteration.
-    pending: PerOperation,
-    pub(crate) counted: PerOperation,
+    pending: PerCpuOperation,
+    pub(crate) counted: PerCpuOperation,
     /// The CPU time of the work that began in each second of the run.
     pub(crate) time: Vec<Duration>,
     /// The last applied index of each replica.
@@ -44,8 +44,8 @@ impl SimCpu {
             busy_until: Instant::ZERO,
             period_end: Instant::from_nanos(phase),
             budget: Duration::ZERO,
-            pending: PerOperation::default(),
-            counted: PerOperation::default(),
+            pending: PerCpuOperation::default(),
+            counted: PerCpuOperation::default(),
             time: Vec::new(),
             applied: BTreeMap::new(),
             delayed: VecDeque::new(),
@@ -118,7 +118,7 @@ impl SimCpu {
         }
         let computation = std::mem::take(&mut self.pending);
         self.charge(now, computation);
-        let write = PerOperation { socket_calls: 1.0, ..PerOperation::default() };
+        let write = PerCpuOperation { socket_calls: 1.0, ..PerCpuOperation::default() };
         let mut written = BTreeMap::new();
         for output in outputs {
             let socket = match &output {
@@ -160,7 +160,7 @@ impl SimCpu {
 
     /// Charges the CPU time of `operations`, queued after all earlier work, and returns their completion
     /// time.
-    fn charge(&mut self, now: Instant, operations: PerOperation) -> Instant {
+    fn charge(&mut self, now: Instant, operations: PerCpuOperation) -> Instant {
         self.busy_until = self.busy_until.max(now);
         if self.model.counted.contains(&self.busy_until) {
             self.counted = self.counted + operations;
@@ -198,11 +198,11 @@ impl SimCpu {
 
 #[cfg(test)]
 mod tests {
-    use super::{CpuModel, Duration, Instant, PerOperation, SimCpu, packet_count};
+    use super::{CpuModel, Duration, Instant, PerCpuOperation, SimCpu, packet_count};
 
     /// The completion time of each job, given as its arrival time and its CPU time. All are in milliseconds.
     fn completions(quota: Option<(Duration, Duration)>, jobs: [(u64, f64); 3]) -> [u64; 3] {
-        let syncs = |syncs| PerOperation { syncs, ..PerOperation::default() };
+        let syncs = |syncs| PerCpuOperation { syncs, ..PerCpuOperation::default() };
         let counted = Instant::ZERO..Instant::ZERO;
         let mut cpu = SimCpu::new(
             CpuModel { costs_us: syncs(1_000.0), quota, charged_from: Instant::ZERO, counted },

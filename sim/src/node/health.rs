@@ -3,7 +3,7 @@
 //!
 //! Sampling schedules nothing and draws no random numbers, so it does not change a run.
 
-use crate::context::{CoreClock, SimContext};
+use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::{EventKind, HEALTH_SAMPLE_PERIOD};
 use broker_core::Broker;
 use broker_core::ids::NodeId;

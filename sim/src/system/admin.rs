@@ -1,7 +1,7 @@
 //! Passes the operator's commands to the nodes, and records the results.
 
 use super::BrokerSystem;
-use crate::context::{CoreClock, SimEvent};
+use crate::context::{BrokerTimeScheduler, SimEvent};
 use crate::history::{EventKind, FaultId};
 use crate::node::QueuedCommand;
 use crate::operator::REQUEST_TIMEOUT;

@@ -2,7 +2,7 @@
 
 use super::BrokerSystem;
 use crate::backup::{BackupAction, BackupCommand, salvage};
-use crate::context::{CoreClock, SimEvent};
+use crate::context::{BrokerTimeScheduler, SimEvent};
 use crate::history::{self, BackupEvent, EventKind};
 use crate::scenario::{Fault, FaultKind};
 use broker_core::internal::admin::backup::ExportRequest;

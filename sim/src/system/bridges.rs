@@ -4,7 +4,7 @@ mod operator;
 
 use super::BrokerSystem;
 use super::streams::conn_of;
-use crate::context::CoreClock as _;
+use crate::context::BrokerTimeScheduler as _;
 use crate::history::ClientIndex;
 use crate::world_config::engine_node;
 use broker_core::internal::base::password::Password;

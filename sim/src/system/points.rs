@@ -1,7 +1,7 @@
 //! Reports a run's events to the nemesis as fault injection points, and schedules its faults and steps.
 
 use super::BrokerSystem;
-use crate::context::{ClientEvent, CoreClock, SimEvent};
+use crate::context::{BrokerTimeScheduler, ClientEvent, SimEvent};
 use crate::history::ClientIndex;
 use crate::nemesis::{FaultPoint, InjectionSite, frame_kind, packet_kind};
 use crate::node::Process;

@@ -1,7 +1,7 @@
 //! Gives each process its CPU model in a run that measures performance, and collects the usage.
 
 use super::BrokerSystem;
-use crate::measure::{MeasurementEnvironment, Measurements, PerOperation};
+use crate::measure::{MeasurementEnvironment, Measurements, PerCpuOperation};
 use crate::monitor::StateMonitor;
 use crate::node::{LoginModel, Process, SimCpu};
 use sans_io_sim::Node;
@@ -13,7 +13,7 @@ impl BrokerSystem<'_> {
     pub(crate) fn measure(&mut self, environment: &MeasurementEnvironment) {
         (self.cpu, self.security) = (environment.cpu.clone(), environment.security);
         self.paths.wan = environment.wan.clone();
-        self.measurements.operations = vec![PerOperation::default(); self.processes.len()];
+        self.measurements.operations = vec![PerCpuOperation::default(); self.processes.len()];
         self.measurements.cpu_time = vec![Vec::new(); self.processes.len()];
         self.routing = environment.routing.clone();
         self.clients.measure(self.scenario, environment);

@@ -3,7 +3,7 @@
 use super::BrokerSystem;
 use super::sockets::SocketRecorder;
 use crate::clients::Transport;
-use crate::context::{CoreClock, SimContext};
+use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::ClientIndex;
 use crate::measure::Wan;
 use crate::scenario::Scenario;

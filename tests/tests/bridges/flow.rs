@@ -9,13 +9,13 @@ use tests::workload::Workload;
 /// The interval between two messages.
 const INTERVAL: Duration = Duration::from_millis(25);
 
-pub(super) struct MessageFlow {
+pub(super) struct BridgeWorkload {
     topic: &'static str,
     publisher: Workload,
     subscriber: Workload,
 }
 
-impl MessageFlow {
+impl BridgeWorkload {
     /// Starts the clients. Both use the topic as their identifier.
     pub(super) fn start(topic: &'static str, qos: QoS, from: &[SocketAddr], to: &[SocketAddr]) -> Self {
         let start = |addresses: &[SocketAddr], publishers: &[_], subscribers: &[_]| {
@@ -29,7 +29,7 @@ impl MessageFlow {
             )
         };
         let subscriber = start(to, &[], &[(1, Version::V5, topic, topic, &[0][..])]);
-        MessageFlow { topic, publisher: start(from, &[(1, Version::V5, topic, qos)], &[]), subscriber }
+        BridgeWorkload { topic, publisher: start(from, &[(1, Version::V5, topic, qos)], &[]), subscriber }
     }
 
     /// Waits until the source broker has acknowledged further messages.

@@ -6,7 +6,7 @@ mod flow;
 mod wan;
 
 use broker_core::codec::QoS::{AtLeastOnce, ExactlyOnce};
-use flow::MessageFlow;
+use flow::BridgeWorkload;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -36,11 +36,11 @@ fn two_clusters_lose_and_repeat_nothing() {
         .find(|(_, address)| connected_to == address.to_string())
         .expect("a known address");
     remote.kill(node);
-    flows.iter().for_each(MessageFlow::await_deliveries);
+    flows.iter().for_each(BridgeWorkload::await_deliveries);
     remote.start_all();
 
     partition(&local, &wan, &flows);
-    flows.into_iter().for_each(MessageFlow::finish);
+    flows.into_iter().for_each(BridgeWorkload::finish);
 }
 
 #[test]
@@ -76,24 +76,24 @@ fn bridge_to_mosquitto(protocol: &str) {
     let flows = start_flows(&near, &far);
     kill_runner(&mut local, &flows);
     partition(&local, &wan, &flows);
-    flows.into_iter().for_each(MessageFlow::finish);
+    flows.into_iter().for_each(BridgeWorkload::finish);
 
     // mosquitto acknowledges messages before it saves them. To lose none, cut the link and make it save
     // before the kill, so that only unacknowledged messages are in flight.
     eventually_across_bridge(|| status(&local)["queued_messages"] == 0);
     wan.set_cut(true);
     let flows = [
-        MessageFlow::start("out/3", AtLeastOnce, &near, &far),
-        MessageFlow::start("out/4", ExactlyOnce, &near, &far),
+        BridgeWorkload::start("out/3", AtLeastOnce, &near, &far),
+        BridgeWorkload::start("out/4", ExactlyOnce, &near, &far),
     ];
-    flows.iter().for_each(MessageFlow::await_acknowledgements);
+    flows.iter().for_each(BridgeWorkload::await_acknowledgements);
     send_signal(broker.pid(), Signal::USR1);
     eventually_across_bridge(|| dir.path("mosquitto.db").exists());
     broker.kill();
     wan.set_cut(false);
     broker = mosquitto();
-    flows.iter().for_each(MessageFlow::await_deliveries);
-    flows.into_iter().for_each(MessageFlow::finish);
+    flows.iter().for_each(BridgeWorkload::await_deliveries);
+    flows.into_iter().for_each(BridgeWorkload::finish);
     broker.stop();
 }
 
@@ -128,22 +128,22 @@ fn start(dir: &Workdir, config: &str, options: &str) -> Cluster {
 }
 
 /// Starts flows of QoS 1 and QoS 2 in both directions.
-fn start_flows(near: &[SocketAddr], far: &[SocketAddr]) -> [MessageFlow; 4] {
+fn start_flows(near: &[SocketAddr], far: &[SocketAddr]) -> [BridgeWorkload; 4] {
     [
-        MessageFlow::start("out/1", AtLeastOnce, near, far),
-        MessageFlow::start("out/2", ExactlyOnce, near, far),
-        MessageFlow::start("in/1", AtLeastOnce, far, near),
-        MessageFlow::start("in/2", ExactlyOnce, far, near),
+        BridgeWorkload::start("out/1", AtLeastOnce, near, far),
+        BridgeWorkload::start("out/2", ExactlyOnce, near, far),
+        BridgeWorkload::start("in/1", AtLeastOnce, far, near),
+        BridgeWorkload::start("in/2", ExactlyOnce, far, near),
     ]
 }
 
 /// Kills the node that runs the bridge, and restarts it once another node has taken over.
-fn kill_runner(cluster: &mut Cluster, flows: &[MessageFlow]) {
-    flows.iter().for_each(MessageFlow::await_deliveries);
+fn kill_runner(cluster: &mut Cluster, flows: &[BridgeWorkload]) {
+    flows.iter().for_each(BridgeWorkload::await_deliveries);
     let node = await_connected(cluster)["node"].as_u64().expect("a node runs the bridge");
     cluster.kill(node as u8);
     assert_ne!(await_connected(cluster)["node"], node);
-    flows.iter().for_each(MessageFlow::await_deliveries);
+    flows.iter().for_each(BridgeWorkload::await_deliveries);
     cluster.start_all();
 }
 
@@ -151,7 +151,7 @@ fn partition_time() -> Duration {
     Duration::from_secs(number_from_env("QUORATE_PARTITION_S", 0))
 }
 
-fn partition(cluster: &Cluster, wan: &WanProxy, flows: &[MessageFlow]) {
+fn partition(cluster: &Cluster, wan: &WanProxy, flows: &[BridgeWorkload]) {
     let until = Instant::now() + partition_time();
     let metrics = |node| http::get(cluster.http_address(node), "/metrics");
     let nodes_with = |line: &str| cluster.running().filter(|node| metrics(*node).contains(line)).count();
@@ -159,11 +159,11 @@ fn partition(cluster: &Cluster, wan: &WanProxy, flows: &[MessageFlow]) {
     eventually_across_bridge(|| nodes_with("quorate_alert_active{alert=\"bridge_down\"} 1") > 0);
     assert!(status(cluster)["queued_messages"].as_u64() > Some(0));
     // During the partition, the brokers at both ends of the bridge keep serving their own clients.
-    flows.iter().for_each(MessageFlow::await_acknowledgements);
+    flows.iter().for_each(BridgeWorkload::await_acknowledgements);
     thread::sleep(until.saturating_duration_since(Instant::now()));
     wan.set_cut(false);
     eventually_across_bridge(|| nodes_with("quorate_bridge_connected{bridge=\"central\"} 1") == 1);
-    flows.iter().for_each(MessageFlow::await_deliveries);
+    flows.iter().for_each(BridgeWorkload::await_deliveries);
 }
 
 fn status(cluster: &Cluster) -> Value {

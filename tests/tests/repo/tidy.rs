@@ -213,7 +213,7 @@ fn replication_code_cannot_reach_the_clients() {
         "architecture/snapshot_",
     ];
     let entry_points = ["architecture_impl.rs", "dispatch.rs", "inspect.rs", "cluster/admin.rs"];
-    // An import of the type, as opposed to `GatewayId`, `Producer::Gateway` or a comment.
+    // An import of the type, as opposed to `GatewayId`, `RequestSender::Gateway` or a comment.
     let imports_gateway = |statement: &str| {
         statement.contains("use crate::gateway::")
             && statement.split([' ', ':', '{', '}', ',']).any(|word| word == "Gateway")

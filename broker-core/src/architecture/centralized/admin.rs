@@ -1,6 +1,6 @@
 //! Administration of a standalone node.
 
-use super::{CentralizedNode, OnCommit, SHARD};
+use super::{CentralizedNode, CommitAction, SHARD};
 use crate::admin::{AdminError, ReadBarrier, Settings};
 use crate::architecture::admin::{AdminBackend, AdminStep, AdminStepResult, AdminStepResults};
 use crate::architecture::disk_quota::deletes_retained;
@@ -87,7 +87,7 @@ impl AdminBackend for CentralizedNode {
         if !self.has_space_for_admin(&op, gateway) {
             return Err(AdminError::DiskFull);
         }
-        self.propose(gateway, op, OnCommit::Admin { number }, true);
+        self.propose(gateway, op, CommitAction::Admin { number }, true);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Admission control on a standalone node with a nearly full disk. Requests that would store new
 //! data are refused; all others are served.
 
-use super::{CentralizedNode, OnCommit, SubscribeTarget};
+use super::{CentralizedNode, CommitAction, SubscribeTarget};
 use crate::architecture::SHARD;
 use crate::architecture::disk_quota::{ENTRY_BYTES, deletes_retained};
 use crate::base::ids::{ConnId, PacketId, SessionId};
@@ -170,7 +170,7 @@ impl CentralizedNode {
         let conn = receipt.conn();
         if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
-            self.group.propose_barrier(OnCommit::Answer { receipt, reason, unless_taken });
+            self.group.propose_barrier(CommitAction::Answer { receipt, reason, unless_taken });
         } else {
             self.answer(receipt, self.group.at_once(), reason, unless_taken, gateway);
         }

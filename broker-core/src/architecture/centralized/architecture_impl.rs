@@ -6,14 +6,14 @@ use super::{ALIVE_PERIOD, CentralizedNode};
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
-use crate::architecture::effects::OnCommit;
+use crate::architecture::effects::CommitAction;
 use crate::architecture::inspect::{
     NodeInspector, ReplicaView, StateView, full_without_messages, overdue_deadline,
 };
-use crate::architecture::startup_clock::StartupClock;
+use crate::architecture::startup_clock::StartupClockReading;
 use crate::base::ids::{LogIndex, Lsn, NodeId, WriteId};
 use crate::base::time::{CORRECTION_WINDOW, ClockOffset, Duration, Instant, WallTime};
-use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
+use crate::gateway::{ClientIntent, Gateway, LedShardTotals};
 use crate::message::Message;
 use crate::shard::downtime::DowntimeOp;
 use crate::shard::{Op, ShardState};
@@ -87,7 +87,7 @@ impl Architecture for CentralizedNode {
         }
         if !self.tick_proposed && (due || (silent && timed)) {
             self.tick_proposed = true;
-            self.propose(gateway, Op::Tick, OnCommit::Tick, true);
+            self.propose(gateway, Op::Tick, CommitAction::Tick, true);
         } else if silent {
             self.last_entry_at = now;
         }
@@ -97,17 +97,17 @@ impl Architecture for CentralizedNode {
     /// with the new offset between them. A jump soon after a restart also corrects the downtime.
     fn set_wall(&mut self, _: Instant, wall: WallTime, gateway: &Gateway) {
         let (now, time) = (gateway.now(), gateway.wall());
-        let first = StartupClock { started_at: now, first_wall: wall, recorded: self.clock };
+        let first = StartupClockReading { started_at: now, first_wall: wall, recorded: self.clock };
         let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
         if offset.is_step_from(self.clock) && !startup.is_unset(now, wall, time) {
             self.clock = offset;
-            self.propose(gateway, Op::Clock(offset), OnCommit::Silent, true);
+            self.propose(gateway, Op::Clock(offset), CommitAction::Silent, true);
             // The offset comes first, or a crash between the two entries would count the downtime twice.
             if now < startup.started_at + CORRECTION_WINDOW
                 && self.opened_at > Lsn(0)
                 && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
             {
-                self.propose(gateway, Op::Downtime(op), OnCommit::Silent, true);
+                self.propose(gateway, Op::Downtime(op), CommitAction::Silent, true);
             }
         }
     }
@@ -126,8 +126,8 @@ impl Architecture for CentralizedNode {
         CentralizedNode::drain(self, now, gateway);
     }
 
-    fn led(&self) -> LeaderTotals {
-        LeaderTotals::of(&self.state)
+    fn led(&self) -> LedShardTotals {
+        LedShardTotals::of(&self.state)
     }
 
     fn is_reporting(&self) -> bool {
@@ -141,7 +141,7 @@ impl Architecture for CentralizedNode {
         }
         for message in messages {
             self.reports_pending += 1;
-            self.propose(gateway, Op::Report(Rc::new(message)), OnCommit::Report, false);
+            self.propose(gateway, Op::Report(Rc::new(message)), CommitAction::Report, false);
         }
     }
 }

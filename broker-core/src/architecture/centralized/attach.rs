@@ -6,7 +6,7 @@
 //! client, logged before that detach, would take over the session and publish the will. The second
 //! attach is therefore deferred.
 
-use super::{CentralizedNode, OnCommit, SHARD};
+use super::{CentralizedNode, CommitAction, SHARD};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
@@ -52,7 +52,7 @@ impl CentralizedNode {
             self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
         }
         let op = Op::AttachAs { claim, attach };
-        self.propose_connection(gateway, op, OnCommit::Attach { receipt }, true);
+        self.propose_connection(gateway, op, CommitAction::Attach { receipt }, true);
     }
 
     /// Proposes the CONNECTs that waited for an earlier CONNECT of the same client to commit.
@@ -114,7 +114,7 @@ impl CentralizedNode {
         &mut self,
         gateway: &Gateway,
         op: Op,
-        on_commit: OnCommit,
+        on_commit: CommitAction,
         urgent: bool,
     ) {
         if self.group.is_settled() && self.state.allows_lazy_commit(&op, gateway.wall()) {
@@ -144,12 +144,12 @@ impl CentralizedNode {
                 self.propose_connection(
                     gateway,
                     Op::Detach(detach),
-                    OnCommit::Close { receipt: None },
+                    CommitAction::Close { receipt: None },
                     false,
                 );
             }
             receipt => {
-                self.propose_connection(gateway, Op::Detach(detach), OnCommit::Close { receipt }, true);
+                self.propose_connection(gateway, Op::Detach(detach), CommitAction::Close { receipt }, true);
             }
         }
     }

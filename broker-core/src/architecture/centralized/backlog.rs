@@ -1,6 +1,6 @@
 //! The message segments and snapshots of a standalone node.
 
-use super::{ALIVE_PERIOD, CentralizedNode, OnCommit, SHARD};
+use super::{ALIVE_PERIOD, CentralizedNode, CommitAction, SHARD};
 use crate::api::{Output, Snapshot};
 use crate::architecture::backlog_budget::NodeBacklog;
 use crate::architecture::segment_files::{SegmentFiles, SegmentStore, SegmentUsage};
@@ -84,7 +84,7 @@ impl CentralizedNode {
     }
 
     fn propose_backlog_op(&mut self, op: BacklogOp, gateway: &Gateway) {
-        self.propose(gateway, Op::Backlog(Box::new(op)), OnCommit::Silent, true);
+        self.propose(gateway, Op::Backlog(Box::new(op)), CommitAction::Silent, true);
     }
 
     /// Starts a snapshot of the current shard state.

@@ -1,7 +1,7 @@
 //! The operations that a federated node needs of its local broker: it migrates sessions whose clients are
 //! not connected, and advertises the members of shared subscriptions.
 
-use super::{CentralizedNode, OnCommit};
+use super::{CentralizedNode, CommitAction};
 use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::ids::{Lsn, Offset, PacketId, QueuePos, SessionId};
 use crate::codec::packet::{RetainHandling, SubscriptionOptions};
@@ -11,7 +11,7 @@ use crate::shard::queue::{QueueSlot, QueuedMessage};
 use crate::shard::retained_op::RetainedOp;
 use crate::shard::session::Subscription;
 use crate::shard::{
-    DeliveryStep, FencingToken, MigrationChunk, Op, Owner, SessionRecord, ShardState, SideEffect,
+    DeliveryStep, FencingToken, MigrationChunk, Op, SessionOwner, SessionRecord, ShardState, SideEffect,
 };
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -24,13 +24,13 @@ impl CentralizedNode {
     pub(in crate::architecture) fn adopt(
         &mut self,
         client_id: ByteString,
-        user: Owner,
+        user: SessionOwner,
         expiry_s: u32,
         chunk: MigrationChunk,
         gateway: &Gateway,
     ) {
         let op = Op::Adopt { client_id, user, expiry_s, moved: Box::new(chunk) };
-        self.propose(gateway, op, OnCommit::Silent, true);
+        self.propose(gateway, op, CommitAction::Silent, true);
     }
 
     /// Whether the messages of a chunk fit on the disk without using the WAL's reserve.
@@ -130,13 +130,13 @@ impl CentralizedNode {
             .flat_map(|session_state| session_state.inbound.iter().copied())
             .collect();
         for id in inbound {
-            self.propose(gateway, Op::Release { session, id }, OnCommit::Silent, true);
+            self.propose(gateway, Op::Release { session, id }, CommitAction::Silent, true);
         }
         let steps = (base.0..upto.0).map(|position| (QueuePos(position), DeliveryStep::Done)).collect();
-        self.propose(gateway, Op::Progress { session, steps }, OnCommit::Silent, true);
+        self.propose(gateway, Op::Progress { session, steps }, CommitAction::Silent, true);
         if self.state.retained_end(session.session_id).is_some_and(|end| end <= upto) {
             let op = Op::Retained(RetainedOp::Fetch { session, sent: upto });
-            self.propose(gateway, op, OnCommit::Silent, true);
+            self.propose(gateway, op, CommitAction::Silent, true);
         }
     }
 
@@ -148,7 +148,7 @@ impl CentralizedNode {
         gateway: &Gateway,
     ) -> Lsn {
         let steps = positions.into_iter().map(|position| (position, DeliveryStep::Done)).collect();
-        self.propose(gateway, Op::Progress { session, steps }, OnCommit::Silent, true);
+        self.propose(gateway, Op::Progress { session, steps }, CommitAction::Silent, true);
         self.proposed()
     }
 
@@ -180,7 +180,7 @@ impl CentralizedNode {
         let groups = record.subscriptions.keys().filter(|filter| filter.share().is_some());
         let (session, filters) = (record.fencing_token(), groups.cloned().collect::<Vec<_>>());
         if !filters.is_empty() {
-            self.propose(gateway, Op::Unsubscribe { session, filters }, OnCommit::Silent, true);
+            self.propose(gateway, Op::Unsubscribe { session, filters }, CommitAction::Silent, true);
         }
     }
 
@@ -190,7 +190,7 @@ impl CentralizedNode {
         let filters: Vec<TopicFilter> =
             record.into_iter().flat_map(|record| record.subscriptions.keys().cloned()).collect();
         if !filters.is_empty() {
-            self.propose(gateway, Op::Unsubscribe { session, filters }, OnCommit::Silent, true);
+            self.propose(gateway, Op::Unsubscribe { session, filters }, CommitAction::Silent, true);
         }
     }
 

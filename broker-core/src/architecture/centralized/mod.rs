@@ -14,13 +14,13 @@ mod migration;
 use crate::api::{Durability, Output, TimerKind};
 use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
-use crate::architecture::effects::{OnCommit, SubscribeTarget, UnsubscribeTarget};
-use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::effects::{CommitAction, SubscribeTarget, UnsubscribeTarget};
+use crate::architecture::expiry_search::ExpiredMessageSweep;
 use crate::architecture::local_retained::LocalRetainedCursors;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
-use crate::architecture::startup_clock::StartupClock;
+use crate::architecture::startup_clock::StartupClockReading;
 use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId};
@@ -31,7 +31,7 @@ use crate::gateway::inbound::ResponseCodes;
 use crate::gateway::{ClientIntent, Gateway};
 use crate::message::Message;
 use crate::probe::ProbeEvent;
-use crate::replication::{CommitProof, LocalGroup, Receipt};
+use crate::replication::{CommitProof, Receipt, StandaloneLog};
 use crate::shard::admin::AdminOp;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
@@ -67,7 +67,7 @@ pub(crate) struct StandaloneState {
 pub struct CentralizedNode {
     /// The highest feature level that this build supports.
     max_level: FeatureLevel,
-    group: LocalGroup<OnCommit>,
+    group: StandaloneLog<CommitAction>,
     /// The last WAL record found on disk at startup.
     opened_at: Lsn,
     state: ShardState,
@@ -75,7 +75,7 @@ pub struct CentralizedNode {
     /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
     /// `None` until the wall clock has been read.
-    startup_clock: Option<StartupClock>,
+    startup_clock: Option<StartupClockReading>,
     /// A round-robin counter that picks the receiving member of a shared subscription, for messages
     /// that bypass the log.
     rotation: u64,
@@ -94,7 +94,7 @@ pub struct CentralizedNode {
     encoding: Option<SnapshotEncoder>,
     disk_quota: DiskQuota,
     segment_files: SegmentFiles,
-    expiry_search: ExpirySearch,
+    expiry_search: ExpiredMessageSweep,
     backlog_gauge: BacklogGauge,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
@@ -119,7 +119,7 @@ impl CentralizedNode {
     ) -> Self {
         CentralizedNode {
             max_level,
-            group: LocalGroup::new(durability, opened.last, opened.log_bytes, now),
+            group: StandaloneLog::new(durability, opened.last, opened.log_bytes, now),
             opened_at: opened.last,
             clock: opened.state.clock(),
             startup_clock: None,
@@ -136,7 +136,7 @@ impl CentralizedNode {
             encoding: None,
             disk_quota: DiskQuota::default(),
             segment_files: SegmentFiles::default(),
-            expiry_search: ExpirySearch::default(),
+            expiry_search: ExpiredMessageSweep::default(),
             backlog_gauge: BacklogGauge::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
@@ -151,16 +151,21 @@ impl CentralizedNode {
     /// connections and applies `limits`. Also raises the feature level to this build's highest,
     /// since there are no peers to stay compatible with.
     pub(crate) fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
-        self.propose(gateway, Op::Boot(limits), OnCommit::Silent, true);
+        self.propose(gateway, Op::Boot(limits), CommitAction::Silent, true);
         if self.admin.is_federated && self.state.level() < FeatureLevel::GROUP_QUEUES {
-            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), OnCommit::Silent, true);
+            self.propose(
+                gateway,
+                Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)),
+                CommitAction::Silent,
+                true,
+            );
         }
         if self.state.level() < self.max_level {
-            self.propose(gateway, Op::Level(self.max_level), OnCommit::Silent, true);
+            self.propose(gateway, Op::Level(self.max_level), CommitAction::Silent, true);
         }
         // An outage without any message that can expire still explains a correction after the next one.
         if self.opened_at > Lsn(0) {
-            self.propose(gateway, Op::Downtime(DowntimeOp::Resume), OnCommit::Silent, true);
+            self.propose(gateway, Op::Downtime(DowntimeOp::Resume), CommitAction::Silent, true);
         }
         gateway.turn().annotator.level = self.max_level;
     }
@@ -194,7 +199,7 @@ impl CentralizedNode {
                 gateway.add_uncommitted(receipt.conn());
                 // PUBCOMP waits for the entry. The client may then reuse the identifier, and if a crash lost
                 // the release, its next message would count as a duplicate.
-                self.propose(gateway, Op::Release { session, id }, OnCommit::Release { receipt }, true);
+                self.propose(gateway, Op::Release { session, id }, CommitAction::Release { receipt }, true);
             }
             ClientIntent::Subscribe { session, durable, receipt, subscription_id, filters } => {
                 self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
@@ -204,7 +209,7 @@ impl CentralizedNode {
             }
             ClientIntent::Progress { session, receipt, steps, .. } => {
                 let urgent = receipt.is_some();
-                let on_commit = OnCommit::Progress { session: session.session_id, receipt };
+                let on_commit = CommitAction::Progress { session: session.session_id, receipt };
                 self.propose(gateway, Op::Progress { session, steps }, on_commit, urgent);
             }
             ClientIntent::Detach { receipt, detach } => {
@@ -215,11 +220,11 @@ impl CentralizedNode {
             }
             ClientIntent::Retained { conn, op, .. } => self.retained_requests.push_back((conn, op)),
             ClientIntent::Report { op, .. } => {
-                self.propose(gateway, Op::Connection(op), OnCommit::Silent, false);
+                self.propose(gateway, Op::Connection(op), CommitAction::Silent, false);
             }
             ClientIntent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.session_id, releases_too };
-                self.propose(gateway, Op::Admin(Box::new(op)), OnCommit::Silent, true);
+                self.propose(gateway, Op::Admin(Box::new(op)), CommitAction::Silent, true);
             }
             ClientIntent::ReadRules { session, permissions, is_joining, .. } => {
                 let (id, rules) = (session.session_id, ReadRules::of(&permissions));
@@ -228,7 +233,7 @@ impl CentralizedNode {
                     || (self.state.keeps_read_rules(id) && rules.as_ref() != self.state.read_rules(id));
                 if is_needed {
                     let op = Op::SetReadRules { session, rules, is_joining };
-                    self.propose(gateway, op, OnCommit::Silent, true);
+                    self.propose(gateway, op, CommitAction::Silent, true);
                 }
             }
         }
@@ -237,7 +242,7 @@ impl CentralizedNode {
     fn serve_retained(&mut self, conn: ConnId, op: RetainedOp, gateway: &mut Gateway) {
         match op {
             RetainedOp::Fetch { .. } => {
-                self.propose(gateway, Op::Retained(op), OnCommit::Retained { conn }, true);
+                self.propose(gateway, Op::Retained(op), CommitAction::Retained { conn }, true);
             }
             RetainedOp::FetchClean { tag } => self.local_retained.fetch(tag, &self.state, gateway),
             RetainedOp::CloseClean { tag } => self.local_retained.close(tag, gateway),
@@ -286,7 +291,7 @@ impl CentralizedNode {
         let due = due.map(|at| now + at.saturating_since(gateway.wall()));
         let log_bytes = self.new_log_bytes();
         if self.group.needs_urgent_sync() || self.snapshots.needs_record(log_bytes, &self.disk_quota, now) {
-            self.propose(gateway, Op::Tick, OnCommit::Silent, true);
+            self.propose(gateway, Op::Tick, CommitAction::Silent, true);
         }
         if let Some(write) = self.group.take_write(now) {
             gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
@@ -305,7 +310,7 @@ impl CentralizedNode {
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
 
-    fn propose(&mut self, gateway: &Gateway, op: Op, on_commit: OnCommit, urgent: bool) {
+    fn propose(&mut self, gateway: &Gateway, op: Op, on_commit: CommitAction, urgent: bool) {
         self.last_entry_at = gateway.now();
         self.group.propose(ShardEntry { at: gateway.wall(), stamp: None, op }, on_commit, urgent);
     }
@@ -347,10 +352,10 @@ impl CentralizedNode {
             Rc::make_mut(&mut message).make_owned();
             self.mark_clean_subscriber(&mut message, gateway);
             let op = Op::Publish(PublishOp { session, inbound, message });
-            self.propose(gateway, op, OnCommit::Publish { conn, receipt }, true);
+            self.propose(gateway, op, CommitAction::Publish { conn, receipt }, true);
         } else if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
-            self.group.propose_barrier(OnCommit::Qos0Publish { conn, receipt, message });
+            self.group.propose_barrier(CommitAction::Qos0Publish { conn, receipt, message });
         } else {
             self.publish_qos0(receipt, self.group.at_once(), &message, gateway);
         }
@@ -382,7 +387,7 @@ impl CentralizedNode {
     /// messages and events.
     fn on_commit(
         &mut self,
-        on_commit: OnCommit,
+        on_commit: CommitAction,
         verdict: Option<ApplyResult>,
         committed: CommitProof,
         effects: &mut Vec<SideEffect>,
@@ -398,16 +403,16 @@ impl CentralizedNode {
             gateway.remove_uncommitted(conn);
         }
         match (on_commit, verdict) {
-            (OnCommit::Silent, _) => {}
-            (OnCommit::Tick, _) => self.tick_proposed = false,
-            (OnCommit::Report, _) => self.reports_pending -= 1,
-            (OnCommit::Admin { number }, verdict) => self.admin.on_commit(number, verdict),
-            (OnCommit::Close { receipt }, _) => {
+            (CommitAction::Silent, _) => {}
+            (CommitAction::Tick, _) => self.tick_proposed = false,
+            (CommitAction::Report, _) => self.reports_pending -= 1,
+            (CommitAction::Admin { number }, verdict) => self.admin.on_commit(number, verdict),
+            (CommitAction::Close { receipt }, _) => {
                 if let Some(receipt) = receipt {
                     gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success));
                 }
             }
-            (OnCommit::Progress { session, receipt }, _) => {
+            (CommitAction::Progress { session, receipt }, _) => {
                 if let Some(receipt) = receipt {
                     gateway.confirm(receipt, committed, ResponseCodes::Reason(ReasonCode::Success));
                 }
@@ -415,27 +420,27 @@ impl CentralizedNode {
                 // to it.
                 gateway.set_ready(session, SHARD);
             }
-            (OnCommit::Answer { receipt, reason, unless_taken }, _) => {
+            (CommitAction::Answer { receipt, reason, unless_taken }, _) => {
                 self.answer(receipt, committed, reason, unless_taken, gateway);
             }
-            (OnCommit::Qos0Publish { receipt, message, .. }, _) => {
+            (CommitAction::Qos0Publish { receipt, message, .. }, _) => {
                 self.publish_qos0(receipt, committed, &message, gateway);
             }
-            (OnCommit::Publish { receipt, .. }, Some(verdict)) => {
+            (CommitAction::Publish { receipt, .. }, Some(verdict)) => {
                 let live = effects::dispatch_effects(effects, gateway);
                 effects::confirm_publish(receipt, committed, &verdict, live, gateway);
             }
-            (OnCommit::Retained { conn }, Some(ApplyResult::RetainedBatch { end, is_last })) => {
+            (CommitAction::Retained { conn }, Some(ApplyResult::RetainedBatch { end, is_last })) => {
                 gateway.on_retained_batch(conn, SHARD, None, end, is_last);
             }
-            (OnCommit::Attach { receipt }, verdict) => {
+            (CommitAction::Attach { receipt }, verdict) => {
                 self.confirm_attach(receipt, committed, verdict.as_ref(), gateway);
             }
-            (OnCommit::Release { receipt }, Some(ApplyResult::Released { known })) => {
+            (CommitAction::Release { receipt }, Some(ApplyResult::Released { known })) => {
                 let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
                 gateway.confirm(receipt, committed, ResponseCodes::Reason(reason));
             }
-            (OnCommit::Subscribe { receipt, subscription_id, filters }, verdict) => {
+            (CommitAction::Subscribe { receipt, subscription_id, filters }, verdict) => {
                 self.pending_subscribes -= 1;
                 if let Some(ApplyResult::Subscribed(answers)) = verdict {
                     let targets = effects::SubscribeRequest { subscription_id, filters };
@@ -450,16 +455,16 @@ impl CentralizedNode {
                     );
                 }
             }
-            (OnCommit::Unsubscribe { receipt, filters }, Some(ApplyResult::Unsubscribed(existed))) => {
+            (CommitAction::Unsubscribe { receipt, filters }, Some(ApplyResult::Unsubscribed(existed))) => {
                 effects::confirm_unsubscribe(receipt, committed, filters, existed, gateway);
             }
             // The client's session has ended or been taken over, and its connection is already
             // closed.
             (
-                OnCommit::Publish { .. }
-                | OnCommit::Release { .. }
-                | OnCommit::Unsubscribe { .. }
-                | OnCommit::Retained { .. },
+                CommitAction::Publish { .. }
+                | CommitAction::Release { .. }
+                | CommitAction::Unsubscribe { .. }
+                | CommitAction::Retained { .. },
                 _,
             ) => {}
         }
@@ -502,7 +507,7 @@ impl CentralizedNode {
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             gateway.add_uncommitted(receipt.conn());
             self.pending_subscribes += 1;
-            let on_commit = OnCommit::Subscribe { receipt, subscription_id, filters: targets };
+            let on_commit = CommitAction::Subscribe { receipt, subscription_id, filters: targets };
             self.propose(gateway, op, on_commit, true);
         }
     }
@@ -530,7 +535,7 @@ impl CentralizedNode {
         } else {
             let op = Op::Unsubscribe { session, filters: for_shard };
             gateway.add_uncommitted(receipt.conn());
-            self.propose(gateway, op, OnCommit::Unsubscribe { receipt, filters: targets }, true);
+            self.propose(gateway, op, CommitAction::Unsubscribe { receipt, filters: targets }, true);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::architecture::inspect::NodeInspector;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::extension::RoutingOptions;
-use crate::gateway::{ClientIntent, Gateway, LeaderTotals};
+use crate::gateway::{ClientIntent, Gateway, LedShardTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
@@ -149,7 +149,7 @@ impl Architecture for FederatedNode {
         });
     }
 
-    fn led(&self) -> LeaderTotals {
+    fn led(&self) -> LedShardTotals {
         let mut totals = self.local.led();
         if self.federation.forward == ForwardPolicy::Durable {
             // Exclude the sessions of peer nodes from the client statistics.

@@ -168,7 +168,7 @@ mod tests {
         MigrationResponse, NodeId, SessionChunk, describe_frame,
     };
     use crate::base::time::WallTime;
-    use crate::shard::{MemberAvailability, MigrationChunk, Owner, OwnerClaim};
+    use crate::shard::{MemberAvailability, MigrationChunk, OwnerClaim, SessionOwner};
 
     const HELLO: FederationHello =
         FederationHello { end: 300, receive_max: 64, packet_bytes_max: 1 << 20, is_new: true };
@@ -177,7 +177,7 @@ mod tests {
     fn frames_are_read_as_they_were_written() {
         let view = LinkStateAdvertisement { number: 9, links: [NodeId(2)].into() };
         let listens = Frame::Filters { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
-        let claim = OwnerClaim { user: Owner::Anonymous, takes_anonymous: true };
+        let claim = OwnerClaim { user: SessionOwner::Anonymous, takes_anonymous: true };
         let request = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
         let session_chunk = SessionChunk {
             expiry_s: 2,

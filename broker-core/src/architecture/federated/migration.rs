@@ -32,7 +32,7 @@ use crate::base::ids::NodeId;
 use crate::codec::ReasonCode;
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::shard::{Owner, OwnerClaim};
+use crate::shard::{OwnerClaim, SessionOwner};
 
 impl FederatedNode {
     /// Whether sessions migrate with their clients.
@@ -45,7 +45,7 @@ impl FederatedNode {
     pub(super) fn owner_of(&self, client_id: &str) -> OwnerClaim {
         let state = self.local.shard_state();
         let owner = state.session_of(client_id).and_then(|session| state.owner(session.session_id));
-        OwnerClaim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
+        OwnerClaim { user: owner.cloned().unwrap_or(SessionOwner::Anonymous), takes_anonymous: false }
     }
 
     /// Advances the migrations as far as possible. This runs after every input, so it polls only the

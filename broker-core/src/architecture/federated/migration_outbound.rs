@@ -13,7 +13,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{Connect, Disconnect, Packet, Version};
 use crate::gateway::Gateway;
 use crate::message::{Message, name_of_node, node_of};
-use crate::shard::Owner;
+use crate::shard::SessionOwner;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ impl FederatedNode {
         let mut connect = Connect::new(Version::V5, client_id.clone());
         connect.clean_start = expiry_s == 0;
         connect.properties.session_expiry_s = Some(expiry_s);
-        if let Owner::User(name) = claim.user {
+        if let SessionOwner::User(name) = claim.user {
             connect.user_name = Some(name);
         }
         marker!(MigrationStarted);

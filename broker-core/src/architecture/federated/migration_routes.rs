@@ -11,7 +11,7 @@
 
 use super::FederatedNode;
 use super::frame::{Frame, send_frame};
-use super::migration_state::{PendingSettledFrame, RouteConfirmation};
+use super::migration_state::{PendingRouteNotice, RouteConfirmation};
 use crate::api::Output;
 use crate::base::ids::NodeId;
 use crate::base::time::Duration;
@@ -106,7 +106,7 @@ impl FederatedNode {
 
     pub(super) fn note_settled(&mut self, requester: NodeId, holder: NodeId, number: u64) {
         let written = self.local.proposed();
-        let notice = PendingSettledFrame { requester, holder, number, written, behind: None, is_sent: false };
+        let notice = PendingRouteNotice { requester, holder, number, written, behind: None, is_sent: false };
         self.migrations.notices.entry((requester, holder, number)).or_insert(notice);
     }
 
@@ -120,7 +120,7 @@ impl FederatedNode {
             }
             let conn = self.link(notice.holder).conn().filter(|conn| gateway.is_open(*conn));
             if let Some((end, conn)) = notice.behind.zip(conn) {
-                let PendingSettledFrame { requester, holder, number, .. } = notice;
+                let PendingRouteNotice { requester, holder, number, .. } = notice;
                 let settled = || Output::SendPeer {
                     peer: holder,
                     frame: Frame::Settled { requester, holder, number }.encode(&[]),

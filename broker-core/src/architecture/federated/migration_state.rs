@@ -85,7 +85,7 @@ pub(super) struct SessionMigrations {
     /// Unsent `Settled` frames, which tell a migration's source node that this node routes to the
     /// new node. Each waits until the earlier messages for its recipient are sent.
     /// The key is the requesting node, the source node and the request number.
-    pub(super) notices: BTreeMap<(NodeId, NodeId, u64), PendingSettledFrame>,
+    pub(super) notices: BTreeMap<(NodeId, NodeId, u64), PendingRouteNotice>,
     /// Migrated sessions for which this node still awaits the filters of their new node. The key is the new
     /// node, and each value is a source node and a request number.
     pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
@@ -170,7 +170,7 @@ impl OutboundMigration {
 /// An unsent `Settled` frame. It tells `holder`, the source node of a session migration, that this
 /// node now routes the session's messages to `requester`.
 #[derive(Debug)]
-pub(super) struct PendingSettledFrame {
+pub(super) struct PendingRouteNotice {
     pub(super) requester: NodeId,
     pub(super) holder: NodeId,
     pub(super) number: u64,

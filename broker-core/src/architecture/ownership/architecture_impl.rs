@@ -14,7 +14,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::{ClientIntent, Gateway, LeaderTotals, LoopTurn};
+use crate::gateway::{ClientIntent, Gateway, LedShardTotals, LoopTurn};
 use crate::membership::{ClusterMetadata, MemberChange, MemberState};
 use crate::message::Message;
 use crate::raft::{RaftGroup, TICK};
@@ -307,8 +307,9 @@ impl Architecture for OwnershipNode {
         self.finish_turn(now, gateway.turn());
     }
 
-    fn led(&self) -> LeaderTotals {
-        self.led_shard_states().fold(LeaderTotals::default(), |sum, state| sum.and(LeaderTotals::of(state)))
+    fn led(&self) -> LedShardTotals {
+        self.led_shard_states()
+            .fold(LedShardTotals::default(), |sum, state| sum.and(LedShardTotals::of(state)))
     }
 
     fn led_states(&self) -> Vec<&ShardState> {

@@ -2,7 +2,7 @@
 //! offset from the node's wall clock.
 
 use super::OwnershipNode;
-use crate::architecture::startup_clock::StartupClock;
+use crate::architecture::startup_clock::StartupClockReading;
 use crate::base::collect::CollectBTree as _;
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::gateway::outbound::queue_cache::PushedItem;
@@ -27,7 +27,10 @@ impl OwnershipNode {
             let before = recorded.get(&shard).copied().unwrap_or_default();
             let offset = replica.wall_clock_offset(now, wall, before);
             if has_just_restarted {
-                startup.insert(shard, StartupClock { started_at: now, first_wall: wall, recorded: before });
+                startup.insert(
+                    shard,
+                    StartupClockReading { started_at: now, first_wall: wall, recorded: before },
+                );
             }
             if startup.get(&shard).is_some_and(|clock| clock.is_unset(now, wall, offset.time(wall))) {
                 return (shard, before);

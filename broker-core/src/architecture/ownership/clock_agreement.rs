@@ -7,7 +7,7 @@ use super::OwnershipNode;
 use super::clock::AgreedShardTime;
 use super::peer::frame::{ClockReport, Frame, Frames, OutgoingFrame};
 use super::replica::ShardReplica;
-use crate::architecture::startup_clock::StartupClock;
+use crate::architecture::startup_clock::StartupClockReading;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::LoopTurn;
@@ -28,7 +28,7 @@ pub(super) struct ClockReports {
     /// The last reading of the wall clock.
     pub(super) wall: Option<(WallTime, Instant)>,
     /// An entry for each replica that was recovered from disk.
-    pub(super) startup: BTreeMap<ShardId, StartupClock>,
+    pub(super) startup: BTreeMap<ShardId, StartupClockReading>,
     sent: (Instant, Vec<ClockReport>),
     received: BTreeMap<NodeId, (Instant, Vec<ClockReport>)>,
 }

@@ -3,9 +3,9 @@
 
 use super::clock::{convert_expiry, convert_item_expiry};
 use super::leader::{GatewayRequest, NodeContext, SessionQuery, UnloggedBatch};
-use super::peer::frame::{AckCondition, BadFrame, CleanQueueItem, Frame, Frames, OutgoingFrame};
+use super::peer::frame::{BadFrame, CleanQueueItem, Frame, Frames, LeaderTermCondition, OutgoingFrame};
 use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
-use super::unlogged_publish::LeaderAck;
+use super::unlogged_publish::LeadershipCheckReply;
 use super::validate::is_valid_metadata;
 use super::{OwnershipNode, disk_space};
 use crate::base::ids::{NodeId, ShardId, Term};
@@ -326,7 +326,7 @@ impl OwnershipNode {
                 self.shard_client.on_clean_push(shard, addressee, position, vec![item], gateway);
             }
             Frame::LeaderCheck { shard, term, upto } => {
-                let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                let LeadershipCheckReply { accepts_leader, votes } = self.confirm_leader(shard, from, term);
                 if accepts_leader || votes {
                     let frame = Frame::LeaderCheckResponse { shard, term, upto, accepts_leader, votes };
                     out.push(OutgoingFrame { to: from, frame });
@@ -335,7 +335,7 @@ impl OwnershipNode {
             Frame::DelegateAnswer { shard, term, upto, gateway: addressee, numbers } => {
                 // This node is the only subscriber gateway, and completes the leader's quorum. So it may
                 // answer only if it has delivered the messages and has not seen a later term.
-                let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                let LeadershipCheckReply { accepts_leader, votes } = self.confirm_leader(shard, from, term);
                 let may_answer = accepts_leader && votes && self.peers.is_up(addressee.node);
                 let (to, frame) = if may_answer && !buggify!(DeclineDelegation) {
                     self.unlogged.defer_confirmation(from, shard, term, upto);
@@ -349,8 +349,9 @@ impl OwnershipNode {
             }
             Frame::UnloggedAnswer { shard, gateway: addressee, mut answers, provided } => {
                 // The leader has counted this node's confirmation without asking for it.
-                if let Some(AckCondition { term, votes: must_vote }) = provided {
-                    let LeaderAck { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                if let Some(LeaderTermCondition { term, votes: must_vote }) = provided {
+                    let LeadershipCheckReply { accepts_leader, votes } =
+                        self.confirm_leader(shard, from, term);
                     // If the leader has changed, the publishes are retried with the new leader.
                     if !accepts_leader {
                         return;
@@ -365,9 +366,9 @@ impl OwnershipNode {
         }
     }
 
-    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: Term) -> LeaderAck {
+    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: Term) -> LeadershipCheckReply {
         let votes = self.replicas.get(shard).is_some_and(|replica| replica.group().term() <= term);
-        LeaderAck { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
+        LeadershipCheckReply { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
     }
 
     /// Handles the frames that concern the node as a whole, or the meta group.
@@ -454,7 +455,7 @@ impl OwnershipNode {
             }
             Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
                 let Some(tracker) = leader.unlogged_in(term) else { return };
-                tracker.on_leader_check_response(from, upto, LeaderAck { accepts_leader, votes });
+                tracker.on_leader_check_response(from, upto, LeadershipCheckReply { accepts_leader, votes });
             }
             Frame::DelegationDeclined { term, gateway, numbers, .. } => {
                 let Some(tracker) = leader.unlogged_in(term) else { return };

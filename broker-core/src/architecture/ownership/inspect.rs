@@ -11,7 +11,7 @@ use crate::base::format::FormatError;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::gateway::Gateway;
 use crate::membership::{ClusterMetadata, META};
-use crate::raft::{self, RaftClaim, RaftGroup, RaftView};
+use crate::raft::{self, RaftGroup, RaftView, SenderStateClaim};
 use crate::shard::{FencingToken, GatewayId};
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
@@ -120,7 +120,7 @@ impl NodeInspector for OwnershipNode {
 
 /// The group and term of the Raft message in an encoded frame, and the state that the message claims to be
 /// durable. `None` if the frame makes no such claim.
-pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, RaftClaim)> {
+pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, SenderStateClaim)> {
     let [_version, RAFT_FRAME | DEFERRABLE_APPEND_FRAME, fields @ ..] = frame else { return None };
     let (group, message): (ShardId, &[u8]) = postcard::from_bytes(fields).ok()?;
     raft::claim_of(message).map(|(term, claim)| (group, term, claim))

@@ -11,7 +11,7 @@ use crate::base::ids::{QueuePos, SessionId, is_archive};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::{BRIDGE_ID_PREFIX, Message};
-use crate::shard::Owner;
+use crate::shard::SessionOwner;
 use crate::shard::admin::record::{DeliveryBackup, Qos2Exchanges, Record, SessionBackup};
 use crate::shard::session::NEVER_S;
 use crate::shard::session::Subscription;
@@ -24,7 +24,7 @@ use std::rc::Rc;
 const BLOCK_BYTES: u64 = 128 << 10;
 
 /// Decides whether a client identifier and user name may publish a topic.
-type PublishCheck<'a> = &'a mut dyn FnMut(&str, Option<&str>, &TopicName) -> bool;
+type PublishAuthorizer<'a> = &'a mut dyn FnMut(&str, Option<&str>, &TopicName) -> bool;
 
 /// The inputs of a conversion, apart from the database.
 pub struct ConversionOptions<'a> {
@@ -39,7 +39,7 @@ pub struct ConversionOptions<'a> {
     pub keeps_owners: bool,
     /// Whether a client may publish to a topic. Mosquitto does not deliver a retained message whose publisher
     /// has lost that permission.
-    pub may_publish: PublishCheck<'a>,
+    pub may_publish: PublishAuthorizer<'a>,
 }
 
 /// The session that holds a bridge's outgoing queue.
@@ -184,7 +184,7 @@ impl<'a, 'o> DatabaseConversion<'a, 'o> {
                 .warn("Sessions left out because they have expired, or their bridge is gone", client_id);
         } else {
             let has_owner = self.options.keeps_owners && !session.user.is_empty();
-            backup.owner = has_owner.then(|| Owner::User(session.user.clone()));
+            backup.owner = has_owner.then(|| SessionOwner::User(session.user.clone()));
             backup.expires_in_ms = session.expires_at.map(|at| at.as_millis() - now.as_millis());
             // Mosquitto's `persistent_client_expiration` also gives an expiry time to sessions that asked
             // never to expire. Such a session gets the longest finite interval.

@@ -1,6 +1,6 @@
 //! Merges the salvaged logs of cluster members, by taking the most recent replica of each shard.
 
-use super::{FormatTime, SalvagedShards};
+use super::{SalvagedShards, TimeFormatter};
 use crate::admin::Settings;
 use crate::architecture::ownership::inspect::{apply_meta_entry, restore_meta};
 use crate::base::ids::{LogIndex, NodeId, ShardId, Term};
@@ -87,7 +87,7 @@ impl SalvagedMembers {
     /// the missing and possibly stale ones.
     pub(super) fn merge(
         mut self,
-        format_time: FormatTime,
+        format_time: TimeFormatter,
         warnings: &mut Vec<String>,
     ) -> Result<(ShardMap, SalvagedShards), String> {
         let metadata = self.metadata.take().ok_or("no data directory was given")?;

@@ -29,11 +29,11 @@ use std::io::{Seek, Write};
 type SalvagedShards = BTreeMap<ShardId, (ShardState, ClockOffset)>;
 
 /// Formats a Unix time for a warning. The core has no calendar.
-type FormatTime = fn(WallTime) -> String;
+type TimeFormatter = fn(WallTime) -> String;
 
 /// The data salvaged from one standalone node, or from members of one cluster.
 pub struct SalvagedData {
-    format_time: FormatTime,
+    format_time: TimeFormatter,
     standalone: Option<ShardState>,
     members: SalvagedMembers,
     warnings: Vec<String>,
@@ -41,7 +41,7 @@ pub struct SalvagedData {
 
 impl SalvagedData {
     /// Starts without data. `format_time` formats the Unix times in the warnings.
-    pub fn new(format_time: FormatTime) -> Self {
+    pub fn new(format_time: TimeFormatter) -> Self {
         SalvagedData {
             format_time,
             standalone: None,

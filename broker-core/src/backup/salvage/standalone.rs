@@ -1,6 +1,6 @@
 //! Replays the salvaged log of a standalone node, which may have gaps.
 
-use super::FormatTime;
+use super::TimeFormatter;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Lsn;
 use crate::base::time::WallTime;
@@ -31,7 +31,7 @@ pub(super) fn is_standalone(found: &SalvagedWal) -> bool {
 /// Returns the node's last state, and describes the lost records in `findings`.
 pub(super) fn replay(
     found: SalvagedWal,
-    format_time: FormatTime,
+    format_time: TimeFormatter,
     findings: &mut Vec<String>,
 ) -> Result<ShardState, String> {
     let (mut state, mut previous) = match found.snapshot {
@@ -119,7 +119,7 @@ fn describe_gap(
     last: Lsn,
     state: &ShardState,
     until: Option<WallTime>,
-    format_time: FormatTime,
+    format_time: TimeFormatter,
 ) -> String {
     let utc = |time: WallTime| format_time(state.clock().wall(time));
     let since = (state.time() > WallTime::default()).then(|| format!(" after {}", utc(state.time())));

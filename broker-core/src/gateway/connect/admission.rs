@@ -14,7 +14,7 @@ use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, v
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::StoredWill;
 use crate::shard::session::NEVER_S;
-use crate::shard::{Owner, OwnerClaim};
+use crate::shard::{OwnerClaim, SessionOwner};
 use crate::view::entries::{RECONNECT_TIME_S, ReconnectRisk};
 use bytestring::ByteString;
 use std::sync::Arc;
@@ -70,9 +70,9 @@ impl ConnectAdmission {
     }
 
     /// Records that a clean start was refused because `owner` owns the session of `client_id`.
-    pub(super) fn note_blocking_session(&mut self, client_id: &str, owner: &Owner) {
+    pub(super) fn note_blocking_session(&mut self, client_id: &str, owner: &SessionOwner) {
         // An empty name belongs to anonymous clients, and must not be taken for a removed user.
-        if let Owner::User(user) = owner
+        if let SessionOwner::User(user) = owner
             && !(user.is_empty() && self.allows_anonymous)
             && self.blocking_sessions.len() < BLOCKING_SESSIONS_MAX
             && !self.blocking_sessions.iter().any(|(known, _)| **known == *client_id)
@@ -98,7 +98,10 @@ impl ConnectAdmission {
     /// Returns the user on whose behalf a CONNECT requests its session, and whether that user may
     /// take over an anonymous session.
     pub(super) fn claim(&self, connect: &Connect) -> OwnerClaim {
-        OwnerClaim { user: Owner::of(connect.user_name.as_ref()), takes_anonymous: !self.allows_anonymous }
+        OwnerClaim {
+            user: SessionOwner::of(connect.user_name.as_ref()),
+            takes_anonymous: !self.allows_anonymous,
+        }
     }
 
     /// Validates an authenticated CONNECT. Returns the negotiated connection parameters and the

@@ -6,14 +6,14 @@ use crate::base::lazy_box::LazyBox;
 use crate::base::limits::Limits;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{ConnAck, Version};
-use crate::gateway::client::SharedState;
+use crate::gateway::client::SharedGatewayState;
 use crate::gateway::connected_client::{ClientLimits, ColdClientState, ConnectedClient};
 use crate::gateway::connection::PendingConnAck;
 use crate::gateway::inbound::order::InboundOrder;
 use crate::gateway::keep_alive::KeepAlive;
 use crate::gateway::outbound::delivery_cursor::{DeliveryCursor, DeliveryCursors};
 use crate::gateway::topic_alias;
-use crate::shard::Owner;
+use crate::shard::SessionOwner;
 use std::num::{NonZeroU16, NonZeroU32};
 
 impl PendingConnAck {
@@ -44,7 +44,7 @@ impl PendingConnAck {
         &self,
         attached: &AttachResult<'_>,
         node_limits: &Limits,
-        shared: &SharedState,
+        shared: &SharedGatewayState,
     ) -> ConnectedClient {
         let mut cursors = DeliveryCursors::default();
         for ResumePosition { shard, base, sent } in attached.from {
@@ -63,7 +63,7 @@ impl PendingConnAck {
         }
         ConnectedClient {
             client_id: connect.client_id.clone(),
-            user: LazyBox::of(Owner::of(connect.user_name.as_ref())),
+            user: LazyBox::of(SessionOwner::of(connect.user_name.as_ref())),
             session: attached.session,
             durable: attached.durable,
             is_resumed: attached.present,

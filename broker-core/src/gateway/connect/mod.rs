@@ -38,7 +38,7 @@ use crate::probe::ProbeEvent;
 use crate::replication::{CommitProof, Receipt, ResponseKind};
 use crate::shard::entry::AttachPrecondition;
 use crate::shard::session::NEVER_S;
-use crate::shard::{AttachOp, DetachOp, Owner, SendPositions};
+use crate::shard::{AttachOp, DetachOp, SendPositions, SessionOwner};
 use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -212,7 +212,7 @@ impl Gateway {
             return Err(ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why.to_owned()));
         }
         if let Some(connected) = conn.connected() {
-            if *connected.user != Owner::User(ByteString::from(user)) {
+            if *connected.user != SessionOwner::User(ByteString::from(user)) {
                 let why = "re-authentication identified a different user";
                 return Err(ConnRefusal::new(ReasonCode::NotAuthorized, why));
             }

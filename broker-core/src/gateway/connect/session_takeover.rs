@@ -18,7 +18,7 @@ use crate::gateway::Gateway;
 use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::{Conn, ConnState};
 use crate::replication::{CommitProof, Receipt, ResponseKind};
-use crate::shard::{FencingToken, OldConnection, Owner, OwnerClaim};
+use crate::shard::{FencingToken, OwnerClaim, SessionOwner, TakeoverDeliveryState};
 use bytestring::ByteString;
 
 /// The position at which delivery from a shard's queue resumes.
@@ -53,8 +53,8 @@ impl Gateway {
     /// The frozen connection is closed when the takeover commits. An earlier connection that is
     /// still waiting to be attached to the session is closed immediately. Connections of other
     /// users are not affected.
-    pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &OwnerClaim) -> OldConnection {
-        let may_take_over = |user: &Owner| claim.covers(user);
+    pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &OwnerClaim) -> TakeoverDeliveryState {
+        let may_take_over = |user: &SessionOwner| claim.covers(user);
         let attaching: Vec<ConnId> = self
             .conns
             .attaching_of(client_id)
@@ -66,22 +66,22 @@ impl Gateway {
                 let why = "another connection uses this client identifier";
                 self.close(id, ReasonCode::SessionTakenOver, why);
             }
-            return OldConnection::Silent;
+            return TakeoverDeliveryState::Silent;
         }
-        let Some(old) = self.conns.of_client_id(client_id) else { return OldConnection::Unknown };
+        let Some(old) = self.conns.of_client_id(client_id) else { return TakeoverDeliveryState::Unknown };
         let is_replaceable =
             |conn: &Conn| conn.established().is_none_or(|connected| may_take_over(&connected.user));
         if !self.conns.get(old).is_some_and(is_replaceable) {
-            return OldConnection::Unknown;
+            return TakeoverDeliveryState::Unknown;
         }
         self.client(old).iter_mut().for_each(ClientHandle::abandon_response_barrier);
-        let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
+        let Some(conn) = self.conns.get_mut(old) else { return TakeoverDeliveryState::Unknown };
         // A peer node's connection is not suspended during a session takeover; it stays active
         // until the takeover commits.
         if conn.is_peer {
-            return OldConnection::Silent;
+            return TakeoverDeliveryState::Silent;
         }
-        let ConnState::Open(connected) = &mut conn.state else { return OldConnection::Silent };
+        let ConnState::Open(connected) = &mut conn.state else { return TakeoverDeliveryState::Silent };
         let (session, sent) = (connected.session, connected.sent());
         marker!(ConnectionFrozen);
         self.shared.intents.extend(connected.take_progress());
@@ -92,21 +92,21 @@ impl Gateway {
             conn.state = ConnState::Frozen(connected);
         }
         self.successors.on_changed(old);
-        OldConnection::Sent(session, sent)
+        TakeoverDeliveryState::Sent(session, sent)
     }
 
     /// Returns the queue positions up to which messages were sent on `last`, the session's previous
     /// connection, or `Unknown` if that connection is not on this node.
-    pub(crate) fn old_connection(&self, last: Option<FencingToken>) -> OldConnection {
+    pub(crate) fn old_connection(&self, last: Option<FencingToken>) -> TakeoverDeliveryState {
         let conn =
             last.and_then(|last| self.conns.of_session(last.session_id)).and_then(|id| self.conns.get(id));
         match conn.map(|conn| &conn.state) {
             Some(ConnState::Open(connected) | ConnState::Frozen(connected))
                 if Some(connected.session) == last =>
             {
-                OldConnection::Sent(connected.session, connected.sent())
+                TakeoverDeliveryState::Sent(connected.session, connected.sent())
             }
-            _ => OldConnection::Unknown,
+            _ => TakeoverDeliveryState::Unknown,
         }
     }
 
@@ -176,14 +176,19 @@ impl Gateway {
 
     /// Refuses a client because the session belongs to another user. The log names both users; the
     /// client learns neither name.
-    pub(crate) fn refuse_non_owner(&mut self, receipt: Receipt, committed: CommitProof, owner: &Owner) {
+    pub(crate) fn refuse_non_owner(
+        &mut self,
+        receipt: Receipt,
+        committed: CommitProof,
+        owner: &SessionOwner,
+    ) {
         let id = spend_connack(receipt, committed);
         self.conns.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
         if attaching.connect.clean_start {
             self.admission.note_blocking_session(&attaching.connect.client_id, owner);
         }
-        let user = Owner::of(attaching.connect.user_name.as_ref());
+        let user = SessionOwner::of(attaching.connect.user_name.as_ref());
         let why =
             format!("the session {:?} belongs to {owner}, and not to {user}", &*attaching.connect.client_id);
         self.refuse(id, ConnRefusal::with_private_reason(ReasonCode::NotAuthorized, why));
@@ -191,7 +196,7 @@ impl Gateway {
 
     /// Whether a connection that is waiting to be attached could take over the session of
     /// `client_id`, which `user` owns.
-    fn is_claimed(&self, client_id: &ByteString, user: &Owner) -> bool {
+    fn is_claimed(&self, client_id: &ByteString, user: &SessionOwner) -> bool {
         self.conns.attaching_of(client_id).any(|(claimant, _)| claimant == *user)
     }
 

@@ -3,7 +3,7 @@
 //! mosquitto sends a SUBSCRIBE or UNSUBSCRIBE for each of its bridge's topics, and then a copy of every
 //! retained message that it forwards, including those that came from this site.
 
-use super::bridge_state::BridgeCopies;
+use super::bridge_state::InboundBridgeState;
 use crate::auth::is_bridge_state_of;
 use crate::base::ids::ConnId;
 use crate::base::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::gateway::Gateway;
 use crate::gateway::client::ClientHandle;
-use crate::message::copy_detector::{CopyArrival, RetainedCopyDetector};
+use crate::message::copy_detector::{RetainedCopyDetector, RetainedCopyTiming};
 use crate::message::marks::ResendReason;
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ impl ClientHandle<'_> {
         let copies = connected.cold.bridge_copies.get_or_insert_with(|| {
             let mut detector = RetainedCopyDetector::with_repetitions();
             detector.expect(&TopicFilter::parse(&"#".into()).expect("the filter is valid"), now);
-            Box::new(BridgeCopies { detector, subscribed: Vec::new(), confirmed_at, received: 0 })
+            Box::new(InboundBridgeState { detector, subscribed: Vec::new(), confirmed_at, received: 0 })
         });
         copies.subscribed.extend(filters.take(FILTERS_MAX - copies.subscribed.len()).cloned());
     }
@@ -79,7 +79,7 @@ impl ClientHandle<'_> {
         }
     }
 
-    /// Marks `publish` if it is a copy. Call this only for a connection that has [`BridgeCopies`].
+    /// Marks `publish` if it is a copy. Call this only for a connection that has [`InboundBridgeState`].
     #[cold]
     pub(super) fn mark_copy(&mut self, topic: &TopicName, publish: &mut Publish) {
         self.note_bridge_activity();
@@ -91,12 +91,16 @@ impl ClientHandle<'_> {
         let Some(copies) = connected.cold.bridge_copies.as_mut().filter(|_| !is_own_state) else { return };
         let resent = match copies.detector.on_publish(topic.as_str(), publish, is_pipelined, now) {
             None => return,
-            Some(CopyArrival::Repeated(repetition)) => return repetition.mark(&mut publish.properties),
-            Some(CopyArrival::Late) => ResendReason::Possibly,
-            Some(CopyArrival::InBurst) if copies.subscribed.iter().any(|filter| filter.matches(topic)) => {
+            Some(RetainedCopyTiming::Repeated(repetition)) => {
+                return repetition.mark(&mut publish.properties);
+            }
+            Some(RetainedCopyTiming::Late) => ResendReason::Possibly,
+            Some(RetainedCopyTiming::InBurst)
+                if copies.subscribed.iter().any(|filter| filter.matches(topic)) =>
+            {
                 ResendReason::echo(copies.confirmed_at, now)
             }
-            Some(CopyArrival::InBurst) => ResendReason::Copy,
+            Some(RetainedCopyTiming::InBurst) => ResendReason::Copy,
         };
         resent.mark(&mut publish.properties);
     }

@@ -6,7 +6,7 @@ use crate::topic::TopicFilter;
 
 /// The state of a connection from another broker's bridge.
 #[derive(Debug)]
-pub(crate) struct BridgeCopies {
+pub(crate) struct InboundBridgeState {
     pub(super) detector: RetainedCopyDetector,
     /// The filters through which the other broker gets this site's messages.
     pub(super) subscribed: Vec<TopicFilter>,

@@ -14,7 +14,7 @@ use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
 use crate::gateway::intent::ClientIntent;
-use crate::gateway::topic_alias::{TopicEncoding, WithTopicEncoding};
+use crate::gateway::topic_alias::{ApplyTopicAlias, TopicEncoding};
 use crate::message::recording::{GAP_TOPIC, is_recorded};
 use crate::message::{Message, audience};
 use crate::probe::ProbeEvent;

@@ -7,7 +7,7 @@ use crate::codec::packet::Version;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::Conn;
 use crate::gateway::connection_table::ConnectionTable;
-use crate::view::entries::{ClientEntry, RedirectEntry};
+use crate::view::entries::{ClientEntry, RedirectCandidate};
 use crate::view::{ClientOrder, ClientView, ListPage, ListQuery};
 use std::cmp::Ordering;
 
@@ -64,11 +64,11 @@ fn compare(order: ClientOrder, one: (&Conn, &ConnectedClient), other: (&Conn, &C
 
 impl ConnectionTable {
     /// The connected clients that are not scheduled to close.
-    pub(crate) fn redirect_entries(&self) -> impl Iterator<Item = RedirectEntry<'_>> {
+    pub(crate) fn redirect_entries(&self) -> impl Iterator<Item = RedirectCandidate<'_>> {
         self.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
             let connected = conn.connected().filter(|connected| !connected.order.is_closing())?;
             let (client, risk) = (&*connected.client_id, conn.reconnect_risk);
-            Some(RedirectEntry { conn: id, client, address: &conn.peer, risk })
+            Some(RedirectCandidate { conn: id, client, address: &conn.peer, risk })
         })
     }
 

@@ -152,7 +152,7 @@ pub(crate) struct ConnCounters {
 
 /// Totals over the shards that a node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeaderTotals {
+pub struct LedShardTotals {
     /// The number of shards that this node leads.
     pub shards: usize,
     /// The number of sessions, connected or not.
@@ -167,19 +167,19 @@ pub struct LeaderTotals {
     pub retained: usize,
 }
 
-impl LeaderTotals {
+impl LedShardTotals {
     /// Returns the totals of one shard.
     pub(crate) fn of(state: &ShardState) -> Self {
         let (sessions, messages) = state.counts();
         let (away, subscriptions, _) = state.totals();
         let retained = state.client_retained_count();
-        LeaderTotals { shards: 1, sessions, away, subscriptions, messages, retained }
+        LedShardTotals { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 
     /// Returns the field-wise sum.
     #[must_use]
-    pub(crate) fn and(self, other: LeaderTotals) -> Self {
-        LeaderTotals {
+    pub(crate) fn and(self, other: LedShardTotals) -> Self {
+        LedShardTotals {
             shards: self.shards + other.shards,
             sessions: self.sessions + other.sessions,
             away: self.away + other.away,

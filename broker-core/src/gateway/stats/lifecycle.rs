@@ -6,7 +6,7 @@ use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::ClientIdentity;
 use crate::gateway::Gateway;
-use crate::gateway::client::{ClientHandle, SharedState};
+use crate::gateway::client::{ClientHandle, SharedGatewayState};
 use crate::gateway::intent::{ClientIntent, IntentQueue};
 use crate::gateway::outbound::isolation::add_suspect;
 use crate::shard::connection_op::ConnectionOp;
@@ -36,7 +36,7 @@ impl ClientHandle<'_> {
 
     /// Called once the connection is open.
     pub(in crate::gateway) fn report_connected(&mut self, clean_start: bool, is_resumed: bool) {
-        let SharedState { turn, tracer, presence, intents, .. } = self.shared;
+        let SharedGatewayState { turn, tracer, presence, intents, .. } = self.shared;
         let session = if is_resumed { "resumed the session" } else { "began a new session" };
         tracer.on_lifecycle(self.conn, "CONNACK", ReasonCode::Success, session);
         let Some(connected) = self.conn.established().filter(|_| self.conn.is_client()) else { return };
@@ -61,7 +61,7 @@ impl Gateway {
     pub(in crate::gateway) fn report_closed(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         self.note_bridge_close(id, reason);
         let Some(conn) = self.conns.get(id) else { return };
-        let SharedState { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
+        let SharedGatewayState { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
         tracer.on_lifecycle(conn, "CLOSE", reason, why);
         let closed = presence.on_closed(id, conn, reason, turn);
         let Some(connected) = conn.established().filter(|_| conn.is_client()) else { return };

@@ -8,7 +8,7 @@ pub(super) mod packet_trace;
 pub(super) mod presence;
 pub(super) mod sys_topics;
 
-use self::counters::LeaderTotals;
+use self::counters::LedShardTotals;
 use self::sys_topics::sys_message;
 use crate::base::ids::ConnId;
 use crate::codec::packet::QoS;
@@ -52,7 +52,7 @@ impl Gateway {
     }
 
     /// Publishes the `$SYS/broker` statistics to the local clients that subscribe to them.
-    pub(crate) fn publish_broker_statistics(&mut self, totals: LeaderTotals) {
+    pub(crate) fn publish_broker_statistics(&mut self, totals: LedShardTotals) {
         self.sys.update_latest(&self.conns, &self.shared, totals);
         for (id, conn) in self.conns.iter_mut() {
             if conn.connected().is_some_and(|connected| !connected.cold.sys_filters.is_empty()) {

@@ -4,12 +4,12 @@
 //! - `$SYS/broker/...` are compatible with Mosquitto. Each node sends its own values to its local
 //!   clients only, and does not persist them.
 
-use super::counters::LeaderTotals;
+use super::counters::LedShardTotals;
 use crate::api::TimerKind;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::codec::packet::QoS;
-use crate::gateway::client::{ClientHandle, SharedState};
+use crate::gateway::client::{ClientHandle, SharedGatewayState};
 use crate::gateway::connection_table::ConnectionTable;
 use crate::gateway::outbound::delivery_queues::{DeliveryOptions, LiveMessage};
 use crate::message::Message;
@@ -44,14 +44,19 @@ struct SysPublishSchedule {
 
 impl SysPublisher {
     /// Schedules the `$SYS` statistics to be published now, and then once every `period`.
-    pub(in crate::gateway) fn start(&mut self, node: NodeId, period: Duration, shared: &mut SharedState) {
+    pub(in crate::gateway) fn start(
+        &mut self,
+        node: NodeId,
+        period: Duration,
+        shared: &mut SharedGatewayState,
+    ) {
         self.schedule = Some(SysPublishSchedule { node, period, started_at: shared.turn.now, is_due: false });
         shared.turn.timers.set(TimerKind::Report, shared.turn.now);
     }
 
     /// Marks the `$SYS` statistics as due to be published, and re-arms the timer for the next
     /// period.
-    pub(in crate::gateway) fn on_timer(&mut self, shared: &mut SharedState) {
+    pub(in crate::gateway) fn on_timer(&mut self, shared: &mut SharedGatewayState) {
         let Some(schedule) = &mut self.schedule else { return };
         schedule.is_due = true;
         shared.turn.timers.set(TimerKind::Report, shared.turn.now + schedule.period);
@@ -66,8 +71,8 @@ impl SysPublisher {
     pub(in crate::gateway) fn report(
         &self,
         conns: &ConnectionTable,
-        shared: &SharedState,
-        totals: LeaderTotals,
+        shared: &SharedGatewayState,
+        totals: LedShardTotals,
     ) -> Vec<Message> {
         let Some(schedule) = &self.schedule else { return Vec::new() };
         let uptime_s = self.uptime_s(shared.turn.now);
@@ -94,8 +99,8 @@ impl SysPublisher {
     pub(super) fn update_latest(
         &mut self,
         conns: &ConnectionTable,
-        shared: &SharedState,
-        totals: LeaderTotals,
+        shared: &SharedGatewayState,
+        totals: LedShardTotals,
     ) {
         let traffic = shared.turn.stats.clients();
         let connected = conns.client_count();

@@ -3,7 +3,7 @@
 //! The metadata remembers a member's former addresses, so that a driver can distinguish a stale
 //! address in its configuration from a deliberate override.
 
-use super::{ClusterMetadata, MemberState, Refusal};
+use super::{ClusterMetadata, MemberChangeError, MemberState};
 use crate::base::ids::NodeId;
 use std::mem;
 
@@ -14,13 +14,13 @@ impl ClusterMetadata {
     }
 
     /// Sets the address of `node`. Returns whether the metadata has changed.
-    pub(super) fn set_address(&mut self, node: NodeId, address: &str) -> Result<bool, Refusal> {
-        if self.members.get(&node).ok_or(Refusal::Unknown(node))?.address == address {
+    pub(super) fn set_address(&mut self, node: NodeId, address: &str) -> Result<bool, MemberChangeError> {
+        if self.members.get(&node).ok_or(MemberChangeError::Unknown(node))?.address == address {
             return Ok(false);
         }
         let mut staying = self.members.iter().filter(|(_, member)| member.standing != MemberState::Leaving);
         if let Some((other, _)) = staying.find(|(_, member)| member.address == address) {
-            return Err(Refusal::AddressTaken(*other));
+            return Err(MemberChangeError::AddressTaken(*other));
         }
         let member = self.members.get_mut(&node).expect("the member exists");
         let former = self.former_addresses.entry(node).or_default();
@@ -32,7 +32,7 @@ impl ClusterMetadata {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterMetadata, NodeId, Refusal};
+    use super::{ClusterMetadata, MemberChangeError, NodeId};
     use crate::base::feature_level::FeatureLevel;
     use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
     use crate::membership::metadata::{Member, MemberChange, MetaOp};
@@ -44,7 +44,7 @@ mod tests {
         metadata
     }
 
-    fn set(metadata: &mut ClusterMetadata, node: u32, address: &str) -> Result<(), Refusal> {
+    fn set(metadata: &mut ClusterMetadata, node: u32, address: &str) -> Result<(), MemberChangeError> {
         metadata
             .apply(&MetaOp::Change(MemberChange::Address { node: NodeId(node), address: address.to_owned() }))
     }
@@ -66,9 +66,9 @@ mod tests {
     #[test]
     fn refused_address_change_leaves_the_directory_unchanged() {
         for (level, node, address, refusal) in [
-            (FeatureLevel::THIRD, 1, "b", Refusal::AddressTaken(NodeId(2))),
-            (FeatureLevel::THIRD, 3, "c", Refusal::Unknown(NodeId(3))),
-            (FeatureLevel::OWNED_SESSIONS, 1, "c", Refusal::FixedAddresses),
+            (FeatureLevel::THIRD, 1, "b", MemberChangeError::AddressTaken(NodeId(2))),
+            (FeatureLevel::THIRD, 3, "c", MemberChangeError::Unknown(NodeId(3))),
+            (FeatureLevel::OWNED_SESSIONS, 1, "c", MemberChangeError::FixedAddresses),
         ] {
             let mut metadata = cluster(level);
             assert_eq!(set(&mut metadata, node, address), Err(refusal));
@@ -85,10 +85,10 @@ mod tests {
         check_golden_bytes("Directory", decode, ClusterMetadata::encode, &[("address changed", changed)]);
         let change = MemberChange::Address { node: NodeId(1), address: "c".to_owned() };
         check_golden_nested("Change", &[("Address", change)]);
-        let taken = Refusal::AddressTaken(NodeId(2));
+        let taken = MemberChangeError::AddressTaken(NodeId(2));
         check_golden_nested(
             "Refusal",
-            &[("FixedAddresses", Refusal::FixedAddresses), ("AddressTaken", taken)],
+            &[("FixedAddresses", MemberChangeError::FixedAddresses), ("AddressTaken", taken)],
         );
     }
 }

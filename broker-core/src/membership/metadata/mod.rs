@@ -9,7 +9,7 @@ mod refusal;
 mod replica_count;
 mod settings;
 
-pub use refusal::Refusal;
+pub use refusal::MemberChangeError;
 pub use replica_count::ReplicaCountError;
 pub use settings::MetadataUpdate;
 
@@ -340,7 +340,7 @@ impl ClusterMetadata {
     ///
     /// # Errors
     /// If a membership change is refused. The metadata is then unchanged.
-    pub(crate) fn apply(&mut self, op: &MetaOp) -> Result<(), Refusal> {
+    pub(crate) fn apply(&mut self, op: &MetaOp) -> Result<(), MemberChangeError> {
         let changed = match op {
             MetaOp::Change(change) => self.change(change)?,
             MetaOp::Move { group, epoch, to, from } => self.move_replica(*group, *epoch, *to, *from),
@@ -385,7 +385,7 @@ impl ClusterMetadata {
             .map(|(node, member)| (*node, member))
     }
 
-    fn change(&mut self, change: &MemberChange) -> Result<bool, Refusal> {
+    fn change(&mut self, change: &MemberChange) -> Result<bool, MemberChangeError> {
         self.check_level(change)?;
         match change {
             MemberChange::Join { node, member } => {
@@ -405,19 +405,19 @@ impl ClusterMetadata {
         }
     }
 
-    fn admit(&mut self, node: NodeId, member: Member) -> Result<(), Refusal> {
+    fn admit(&mut self, node: NodeId, member: Member) -> Result<(), MemberChangeError> {
         if self.members.contains_key(&node) {
-            return Err(Refusal::Taken(node));
+            return Err(MemberChangeError::Taken(node));
         }
         if self.former.contains(&node) {
-            return Err(Refusal::Former(node));
+            return Err(MemberChangeError::Former(node));
         }
         self.members.insert(node, member);
         Ok(())
     }
 
-    fn set_member_state(&mut self, node: NodeId, standing: MemberState) -> Result<bool, Refusal> {
-        let current = self.members.get(&node).ok_or(Refusal::Unknown(node))?.standing;
+    fn set_member_state(&mut self, node: NodeId, standing: MemberState) -> Result<bool, MemberChangeError> {
+        let current = self.members.get(&node).ok_or(MemberChangeError::Unknown(node))?.standing;
         if current == standing || current == MemberState::Leaving {
             return Ok(false);
         }
@@ -425,19 +425,19 @@ impl ClusterMetadata {
             let left = self.serving().count() - 1;
             let replicas = usize::from(self.replicas);
             if left < replicas {
-                return Err(Refusal::TooFew { left, replicas });
+                return Err(MemberChangeError::TooFew { left, replicas });
             }
         }
         self.members.get_mut(&node).expect("the member exists").standing = standing;
         Ok(true)
     }
 
-    fn replace(&mut self, old: NodeId, new: NodeId, address: &str) -> Result<bool, Refusal> {
+    fn replace(&mut self, old: NodeId, new: NodeId, address: &str) -> Result<bool, MemberChangeError> {
         let done = self.members.get(&new).is_some_and(|member| member.address == address);
         if done && (self.former.contains(&old) || self.is_leaving(old)) {
             return Ok(false);
         }
-        let replaced = self.members.get(&old).ok_or(Refusal::Unknown(old))?;
+        let replaced = self.members.get(&old).ok_or(MemberChangeError::Unknown(old))?;
         let member =
             Member { address: address.to_owned(), standing: MemberState::Serving, ..replaced.clone() };
         self.admit(new, member)?;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Why a membership change was refused. The metadata is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum MemberChangeError {
     /// There is no such member.
     #[error("node {0} is not a member of the cluster")]
     Unknown(NodeId),

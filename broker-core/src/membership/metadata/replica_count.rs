@@ -2,7 +2,7 @@
 //!
 //! A change only sets the target. The planner then adds or removes one replica at a time.
 
-use super::{ClusterMetadata, MemberChange, Refusal};
+use super::{ClusterMetadata, MemberChange, MemberChangeError};
 use crate::base::feature_level::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
@@ -55,13 +55,13 @@ impl ClusterMetadata {
 
     /// Checks that the cluster's feature level supports `change`. Otherwise some members could not
     /// decode the change, so it must be neither sent nor proposed.
-    pub(crate) fn check_level(&self, change: &MemberChange) -> Result<(), Refusal> {
+    pub(crate) fn check_level(&self, change: &MemberChange) -> Result<(), MemberChangeError> {
         if change.level() <= self.level {
             Ok(())
         } else if matches!(change, MemberChange::Address { .. }) {
-            Err(Refusal::FixedAddresses)
+            Err(MemberChangeError::FixedAddresses)
         } else {
-            Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded))
+            Err(MemberChangeError::ReplicaCount(ReplicaCountError::NotUpgraded))
         }
     }
 
@@ -79,16 +79,19 @@ impl ClusterMetadata {
     }
 
     /// Sets the target count. Returns whether the metadata has changed.
-    pub(super) fn set_replicas(&mut self, replicas: u8) -> Result<bool, Refusal> {
+    pub(super) fn set_replicas(&mut self, replicas: u8) -> Result<bool, MemberChangeError> {
         if replicas == self.replicas {
             return Ok(false);
         }
         if replicas == 0 {
-            return Err(Refusal::ReplicaCount(ReplicaCountError::Zero));
+            return Err(MemberChangeError::ReplicaCount(ReplicaCountError::Zero));
         }
         let serving = self.serving().count();
         if usize::from(replicas) > serving {
-            return Err(Refusal::ReplicaCount(ReplicaCountError::TooFewMembers { replicas, serving }));
+            return Err(MemberChangeError::ReplicaCount(ReplicaCountError::TooFewMembers {
+                replicas,
+                serving,
+            }));
         }
         self.founding_replicas.get_or_insert(self.replicas);
         self.replicas = replicas;

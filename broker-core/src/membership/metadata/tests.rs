@@ -1,4 +1,6 @@
-use super::{ClusterMetadata, META, Member, MemberChange, MemberState, MetaOp, NodeId, Refusal, ShardId};
+use super::{
+    ClusterMetadata, META, Member, MemberChange, MemberChangeError, MemberState, MetaOp, NodeId, ShardId,
+};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::membership::{IdentityMismatch, NodeWeight, PeerHello};
@@ -145,13 +147,13 @@ fn leaving_node_is_drained_then_removed() {
     assert!(settle(&mut metadata) >= hosted);
     assert_fully_replicated(&metadata);
     assert!(!metadata.members().contains_key(&NodeId(2)) && metadata.is_former(NodeId(2)));
-    assert_eq!(metadata.apply(&join(2)), Err(Refusal::Former(NodeId(2))));
+    assert_eq!(metadata.apply(&join(2)), Err(MemberChangeError::Former(NodeId(2))));
     assert_eq!(
         metadata.apply(&MetaOp::Change(MemberChange::Leave(NodeId(2)))),
         Ok(()),
         "the change is idempotent"
     );
-    let too_few = Refusal::TooFew { left: 2, replicas: 3 };
+    let too_few = MemberChangeError::TooFew { left: 2, replicas: 3 };
     assert_eq!(metadata.apply(&MetaOp::Change(MemberChange::Leave(NodeId(1)))), Err(too_few));
 }
 
@@ -307,7 +309,7 @@ fn directory_encodings_are_stable() {
     let raise = MetaOp::Raise { version: 300, level: FeatureLevel::OWNED_SESSIONS };
     check_golden_nested("MetaOp", &[("Raise", raise)]);
     check_golden_nested::<MemberChange>("Change", &[]);
-    check_golden_nested::<Refusal>("Refusal", &[]);
+    check_golden_nested::<MemberChangeError>("Refusal", &[]);
     check_golden_nested::<MemberState>("Standing", &[]);
     check_golden_nested::<IdentityMismatch>("Stranger", &[]);
     check_golden_nested::<PeerHello>("Introduction", &[]);

@@ -2,7 +2,7 @@
 //! monitor.
 
 use super::record::{NodeLogError, RecordBody};
-use super::snapshot::{self, NodeRecord};
+use super::snapshot::{self, PersistentNodeState};
 use crate::api::{Snapshot, WalRecord};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
@@ -120,7 +120,7 @@ impl MemberSnapshot {
     /// If the snapshot is malformed.
     pub fn decode(snapshot: &Snapshot) -> Result<Self, NodeLogError> {
         let node = snapshot::decode(FeatureLevel::NEWEST, &snapshot.chunks)?;
-        let NodeRecord { boot_epoch, metadata, data_dir_id, hellos, clocks, .. } = node;
+        let PersistentNodeState { boot_epoch, metadata, data_dir_id, hellos, clocks, .. } = node;
         let own_state = MemberMetadata { boot_epoch, metadata, data_dir_id, hellos, clocks };
         Ok(MemberSnapshot { own_state, replicas: node.replicas, removed_replicas: node.removed_replicas })
     }

@@ -23,8 +23,8 @@ use crate::membership::{ClusterMetadata, IdentityMismatch, PeerHello};
 use bytes::Bytes;
 pub use record::NodeLogError;
 use record::RecordBody;
-use snapshot::NodeRecord;
 pub use snapshot::NodeSnapshot;
+use snapshot::PersistentNodeState;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The bounds of the age at which a deferred write becomes urgent, whatever delay the driver allows. That age
@@ -38,7 +38,7 @@ const DEFERRAL_MARGIN: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct NodeLog {
     /// The node's metadata. Its `replicas` map stays empty, because the Raft groups own the replicas.
-    node: NodeRecord,
+    node: PersistentNodeState,
     last: Lsn,
     durable: Lsn,
     /// The last record whose sync somebody waits for.
@@ -257,7 +257,7 @@ impl NodeLog {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
         // Keep the votes of removed replicas, because the snapshot replaces the records that store them.
-        let node_state = NodeRecord { replicas, ..self.node.clone() };
+        let node_state = PersistentNodeState { replicas, ..self.node.clone() };
         NodeSnapshot { upto: self.last, node_state }
     }
 

@@ -1,7 +1,7 @@
 //! Recovery of a node's state from its snapshot and WAL at startup.
 
 use super::record::{NodeLogError, RecordBody};
-use super::snapshot::{self, NodeRecord};
+use super::snapshot::{self, PersistentNodeState};
 use crate::api::Recovered;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
@@ -16,7 +16,7 @@ const BOOT_EPOCH_MAX: u64 = u64::MAX / 2;
 
 /// The state recovered from a node's disk.
 pub(super) struct RecoveredNodeState {
-    pub(super) node: NodeRecord,
+    pub(super) node: PersistentNodeState,
     /// The LSN of the last record.
     pub(super) last: Lsn,
     /// Bytes of records after the snapshot.
@@ -29,7 +29,7 @@ pub(super) fn read(
     max_level: FeatureLevel,
     recovered: &Recovered,
 ) -> Result<RecoveredNodeState, NodeLogError> {
-    let (mut found, mut last, mut log_bytes) = (NodeRecord::default(), Lsn::default(), 0);
+    let (mut found, mut last, mut log_bytes) = (PersistentNodeState::default(), Lsn::default(), 0);
     if let Some(snapshot) = &recovered.snapshot {
         (found, last) = (snapshot::decode(max_level, &snapshot.chunks)?, snapshot.upto);
         if found.boot_epoch > BOOT_EPOCH_MAX || last.0 > COUNTER_MAX {

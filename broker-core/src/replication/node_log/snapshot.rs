@@ -29,7 +29,7 @@ pub(super) struct SnapshotHeader {
 
 /// The persistent state of a node, as stored in its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct NodeRecord {
+pub(super) struct PersistentNodeState {
     /// 0 on the first start.
     pub(super) boot_epoch: u64,
     /// `None` on the first start, like `data_dir_id`.
@@ -48,7 +48,7 @@ pub(super) struct NodeRecord {
 #[derive(Debug)]
 pub struct NodeSnapshot {
     pub(super) upto: Lsn,
-    pub(super) node_state: NodeRecord,
+    pub(super) node_state: PersistentNodeState,
 }
 
 impl NodeSnapshot {
@@ -79,8 +79,8 @@ pub(super) struct SnapshotGroup {
 }
 
 /// Encodes the node's state as chunks.
-pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
-    let NodeRecord { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, clocks, replicas } =
+pub(super) fn encode(node_state: PersistentNodeState) -> Vec<Bytes> {
+    let PersistentNodeState { boot_epoch, metadata, removed_replicas, data_dir_id, hellos, clocks, replicas } =
         node_state;
     let level = metadata.as_ref().map_or(FeatureLevel::FIRST, ClusterMetadata::level);
     let mut groups = Vec::new();
@@ -116,7 +116,7 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
 }
 
 /// Decodes a node snapshot, as a binary whose highest feature level is `max_level` would.
-pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRecord, NodeLogError> {
+pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<PersistentNodeState, NodeLogError> {
     let (first, rest) = chunks.split_first().ok_or(NodeLogError::SnapshotMalformed)?;
     let contents: Option<SnapshotHeader> = match first.split_first() {
         Some((&version, _)) if !VERSIONS.is_readable_by(max_level, version) => {
@@ -138,7 +138,7 @@ pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRe
     let mut rest = rest.iter();
     let replicas = header.groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
     match (replicas, rest.next()) {
-        (Some(replicas), None) => Ok(NodeRecord {
+        (Some(replicas), None) => Ok(PersistentNodeState {
             boot_epoch: header.boot_epoch,
             metadata,
             removed_replicas: header.removed_replicas,

@@ -1,5 +1,5 @@
 use super::record::{RecordBody, VERSIONS};
-use super::snapshot::{self, NodeRecord};
+use super::snapshot::{self, PersistentNodeState};
 use super::{
     HardState, IdentityMismatch, LogEntry, LogIndex, Lsn, NodeLog, NodeLogError, OpenedNodeLog, PeerHello,
     PersistentReplica, Recovered, ShardId, SnapshotMeta, WalRecord,
@@ -313,15 +313,15 @@ fn record_encoding_is_stable() {
 #[test]
 fn snapshot_encoding_is_stable_and_preserves_feature_level() {
     let read = |chunks: &[Bytes]| snapshot::decode(FeatureLevel::NEWEST, chunks).ok();
-    let write = |node_state: &NodeRecord| snapshot::encode(node_state.clone());
-    let node_state = NodeRecord {
+    let write = |node_state: &PersistentNodeState| snapshot::encode(node_state.clone());
+    let node_state = PersistentNodeState {
         boot_epoch: 3,
         metadata: Some(raised()),
         data_dir_id: Some(77),
         clocks: clocks(),
-        ..NodeRecord::default()
+        ..PersistentNodeState::default()
     };
-    let before_the_rise = NodeRecord { metadata: None, ..node_state.clone() };
+    let before_the_rise = PersistentNodeState { metadata: None, ..node_state.clone() };
     assert_eq!(read(&write(&before_the_rise)).map(|it| it.clocks), Some(clocks()));
     hold("NodeSnapshot", read, write, &[("Held", node_state)]);
 }
@@ -351,7 +351,8 @@ fn directory_update_keeps_its_form_and_needs_an_earlier_directory() {
 
 #[test]
 fn boot_epoch_near_overflow_is_rejected() {
-    let node_state = |boot_epoch| snapshot::encode(NodeRecord { boot_epoch, ..NodeRecord::default() });
+    let node_state =
+        |boot_epoch| snapshot::encode(PersistentNodeState { boot_epoch, ..PersistentNodeState::default() });
     let open = |snapshot, records| {
         let snapshot = Option::map(snapshot, |chunks| Snapshot { upto: Lsn(0), chunks });
         NodeLog::open(&Recovered { snapshot, records }).map(|mut opened| {

@@ -4,7 +4,7 @@
 use crate::base::ids::{PacketId, QueuePos, SessionId, ShardId};
 use crate::codec::packet::QoS;
 use crate::message::Message;
-use crate::shard::session::owner::Owner;
+use crate::shard::session::owner::SessionOwner;
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session::subscription::Subscription;
 use crate::topic::TopicFilter;
@@ -58,7 +58,7 @@ pub struct SessionBackup {
     /// The client identifier.
     pub client_id: ByteString,
     /// The user who owns the session. If `None`, the first user to resume the session becomes its owner.
-    pub owner: Option<Owner>,
+    pub owner: Option<SessionOwner>,
     /// The session expiry interval in seconds; `u32::MAX` never expires.
     pub expiry_s: u32,
     /// The remainder of the expiry interval, if it was running.

@@ -9,7 +9,7 @@ use crate::membership::settings::{SettingsChange, SettingsRefusal};
 use crate::message::Message;
 use crate::shard::session::Subscription;
 use crate::shard::tests::read_rules;
-use crate::shard::{ApplyResult, GatewayId, Op, Owner};
+use crate::shard::{ApplyResult, GatewayId, Op, SessionOwner};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
@@ -46,7 +46,7 @@ fn session() -> Box<SessionBackup> {
     Box::new(SessionBackup {
         key: SESSION,
         client_id: "logger".into(),
-        owner: Some(Owner::User("alice".into())),
+        owner: Some(SessionOwner::User("alice".into())),
         expiry_s: 300,
         expires_in_ms: Some(200_000),
         will: Some((will(), 2_000)),

@@ -7,7 +7,7 @@ use std::fmt;
 
 /// The user who created a session. No other user may resume it or take it over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Owner {
+pub enum SessionOwner {
     /// A client that gave no user name.
     #[default]
     Anonymous,
@@ -15,23 +15,23 @@ pub enum Owner {
     User(ByteString),
 }
 
-impl StaticEmpty for Owner {
-    const NOTHING: &'static Self = &Owner::Anonymous;
+impl StaticEmpty for SessionOwner {
+    const NOTHING: &'static Self = &SessionOwner::Anonymous;
 }
 
-impl Owner {
+impl SessionOwner {
     /// The owner for a client that connects with this user name.
     pub(crate) fn of(user_name: Option<&ByteString>) -> Self {
-        user_name.map_or(Owner::Anonymous, |name| Owner::User(name.clone()))
+        user_name.map_or(SessionOwner::Anonymous, |name| SessionOwner::User(name.clone()))
     }
 }
 
-impl fmt::Display for Owner {
+impl fmt::Display for SessionOwner {
     /// For logs: names chosen by clients are quoted and escaped.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Owner::Anonymous => f.write_str("an anonymous client"),
-            Owner::User(name) => write!(f, "user {:?}", &**name),
+            SessionOwner::Anonymous => f.write_str("an anonymous client"),
+            SessionOwner::User(name) => write!(f, "user {:?}", &**name),
         }
     }
 }
@@ -40,7 +40,7 @@ impl fmt::Display for Owner {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerClaim {
     /// The connecting user.
-    pub user: Owner,
+    pub user: SessionOwner,
     /// Whether the user may take over the sessions of anonymous clients, because anonymous access
     /// has been disabled.
     pub takes_anonymous: bool,
@@ -48,28 +48,28 @@ pub struct OwnerClaim {
 
 impl OwnerClaim {
     /// Whether the user may attach to a session that belongs to `owner`.
-    pub(crate) fn covers(&self, owner: &Owner) -> bool {
-        self.user == *owner || (self.takes_anonymous && *owner == Owner::Anonymous)
+    pub(crate) fn covers(&self, owner: &SessionOwner) -> bool {
+        self.user == *owner || (self.takes_anonymous && *owner == SessionOwner::Anonymous)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Owner, OwnerClaim};
+    use super::{OwnerClaim, SessionOwner};
 
     #[test]
     fn claim_covers_own_sessions_and_optionally_anonymous_ones() {
-        let user = |name: &'static str| Owner::User(name.into());
-        let claim = |user: Owner, takes_anonymous| OwnerClaim { user, takes_anonymous };
+        let user = |name: &'static str| SessionOwner::User(name.into());
+        let claim = |user: SessionOwner, takes_anonymous| OwnerClaim { user, takes_anonymous };
         assert!(claim(user("a"), false).covers(&user("a")));
         assert!(!claim(user("a"), true).covers(&user("b")));
-        assert!(!claim(Owner::Anonymous, false).covers(&user("a")));
-        assert!(!claim(user("a"), false).covers(&Owner::Anonymous));
-        assert!(claim(user("a"), true).covers(&Owner::Anonymous));
+        assert!(!claim(SessionOwner::Anonymous, false).covers(&user("a")));
+        assert!(!claim(user("a"), false).covers(&SessionOwner::Anonymous));
+        assert!(claim(user("a"), true).covers(&SessionOwner::Anonymous));
     }
 
     #[test]
     fn user_name_is_escaped_in_logs() {
-        assert_eq!(Owner::User("a\n\"b".into()).to_string(), "user \"a\\n\\\"b\"");
+        assert_eq!(SessionOwner::User("a\n\"b".into()).to_string(), "user \"a\\n\\\"b\"");
     }
 }

@@ -24,7 +24,7 @@ use super::queue::slots::SlotDeque;
 use super::request_id::GatewayId;
 use super::retained_cursors::RetainedCursors;
 use super::session::SessionRecord;
-use super::session::owner::Owner;
+use super::session::owner::SessionOwner;
 use super::session::read_rules::ReadRules;
 use super::session_map::SessionMap;
 use super::session_state::SessionShardState;
@@ -113,7 +113,7 @@ pub(super) struct SnapshotExtension {
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
     /// The owner of each session. A session that is not listed has no owner yet.
-    pub(super) owners: SharedMap<SessionId, LazyBox<Owner>>,
+    pub(super) owners: SharedMap<SessionId, LazyBox<SessionOwner>>,
     /// The wall clock offset of a standalone node.
     pub(super) clock: ClockOffset,
     /// The IDs of messages queued for gateways that may already have been delivered without a log

@@ -3,11 +3,11 @@
 use super::ShardState;
 use crate::base::ids::SessionId;
 use crate::membership::settings::Settings;
-use crate::shard::Owner;
+use crate::shard::SessionOwner;
 use crate::shard::admin::record::Qos2Exchanges;
 use crate::shard::admin::{AdminOp, AdminOpResult, BarrierId};
 use crate::shard::apply_result::SideEffect;
-use crate::shard::request_id::Producer;
+use crate::shard::request_id::RequestSender;
 use std::rc::Rc;
 
 impl ShardState {
@@ -23,12 +23,14 @@ impl ShardState {
 
     /// Whether this state includes the entry of `barrier`.
     pub(crate) fn has_applied(&self, barrier: BarrierId) -> bool {
-        barrier.0.is_none_or(|(gateway, sequence)| self.last_sequence(Producer::Gateway(gateway)) >= sequence)
+        barrier
+            .0
+            .is_none_or(|(gateway, sequence)| self.last_sequence(RequestSender::Gateway(gateway)) >= sequence)
     }
 
     pub(super) fn apply_admin(
         &mut self,
-        producer: Option<Producer>,
+        producer: Option<RequestSender>,
         op: &AdminOp,
         effects: &mut Vec<SideEffect>,
     ) -> AdminOpResult {
@@ -38,8 +40,8 @@ impl ShardState {
             }
             AdminOp::Barrier => {
                 // The request's own sequence number is recorded after it has been executed.
-                let request = |gateway| (gateway, self.last_sequence(Producer::Gateway(gateway)) + 1);
-                AdminOpResult::Barrier(BarrierId(producer.and_then(Producer::gateway).map(request)))
+                let request = |gateway| (gateway, self.last_sequence(RequestSender::Gateway(gateway)) + 1);
+                AdminOpResult::Barrier(BarrierId(producer.and_then(RequestSender::gateway).map(request)))
             }
             AdminOp::Restore(op) => AdminOpResult::Restore(self.apply_restore(op, effects)),
             AdminOp::ForgetExchanges { session, releases_too } => {
@@ -75,13 +77,13 @@ impl ShardState {
                 self.delete_sessions(session.as_slice(), effects)
             }
             AdminOp::DeleteOwnedSession { client_id, user } => {
-                let user = Owner::User(user.clone());
+                let user = SessionOwner::User(user.clone());
                 let session =
                     self.sessions.find(client_id).filter(|it| self.sessions.owner(*it) == Some(&user));
                 self.delete_sessions(session.as_slice(), effects)
             }
             AdminOp::DeleteSessionsOf(user) => {
-                let user = Owner::User(user.clone());
+                let user = SessionOwner::User(user.clone());
                 let owned = self.sessions.owners().iter().filter(|(_, owner)| ***owner == user);
                 let sessions: Vec<SessionId> = owned.map(|(session, _)| *session).collect();
                 self.delete_sessions(&sessions, effects)

@@ -16,9 +16,9 @@ use crate::shard::backlog::MessageLookup;
 use crate::shard::downtime::DowntimeLog;
 use crate::shard::message_store::MessageStore;
 use crate::shard::queue::QueueSlot;
-use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
+use crate::shard::retained_cursors::{DestinationQueue, RetainedCursors};
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::Owner;
+use crate::shard::session::owner::SessionOwner;
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session_map::SessionMap;
 use crate::shard::session_state::SessionShardState;
@@ -150,7 +150,7 @@ pub(crate) struct SessionExporter {
     time: WallTime,
     sent_wills: Vec<WillBackup>,
     records: MapCursor<SessionId, Rc<SessionRecord>>,
-    owners: SharedMap<SessionId, LazyBox<Owner>>,
+    owners: SharedMap<SessionId, LazyBox<SessionOwner>>,
     read_rules: SharedMap<SessionId, Rc<ReadRules>>,
     exchanges: SharedMap<SessionId, Rc<Qos2Exchanges>>,
 }
@@ -176,7 +176,7 @@ impl SessionExporter {
         ExportStep::Record(Record::Session(Box::new(SessionBackup {
             key,
             client_id: record.client_id.clone(),
-            owner: self.owners.get(&key).map(|owner| Owner::clone(owner)),
+            owner: self.owners.get(&key).map(|owner| SessionOwner::clone(owner)),
             expiry_s: record.expiry_s,
             expires_in_ms: record.expires_at.map(left_ms),
             will,
@@ -232,7 +232,7 @@ impl PendingRetained {
         let Some(offset) = next.filter(|_| !self.tails.is_empty()) else { return false };
         let (message, mut deliveries) = (messages.get(offset), Vec::new());
         for pending in self.cursors.pending(&message.topic, offset) {
-            if let (CursorTarget::Session(session), Some(subscription)) = pending
+            if let (DestinationQueue::Session(session), Some(subscription)) = pending
                 && let Some((client_id, tail)) = self.tails.get_mut(&session)
                 && !subscription.excludes(client_id, message)
             {
@@ -286,7 +286,7 @@ impl MessageExporter {
                 return ExportStep::Skipped;
             }
             let session_state = self.with_locked_messages(session, session_state);
-            if self.pending.cursors.has_cursor(CursorTarget::Session(session)) {
+            if self.pending.cursors.has_cursor(DestinationQueue::Session(session)) {
                 self.pending
                     .tails
                     .insert(session, (session_state.client_id.clone(), session_state.queue.tail()));

@@ -3,7 +3,7 @@
 use super::ShardState;
 use super::context::ShardContext;
 use super::topics::TopicState;
-use crate::shard::request_id::Producer;
+use crate::shard::request_id::RequestSender;
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
 use std::fmt::Debug;
@@ -75,7 +75,7 @@ impl ShardState {
     /// A description of the first disagreement.
     pub fn check_against_home(&self, home: &ShardState) -> Result<(), String> {
         let (own, from) = (self.context.shard, home.context.shard);
-        let applied = self.streams.last_sequence(Producer::Shard(from));
+        let applied = self.streams.last_sequence(RequestSender::Shard(from));
         let confirmed = home.outboxes.confirmed(own);
         let sent = home.outboxes.last_unconfirmed(own).unwrap_or(confirmed);
         if !(confirmed..=sent).contains(&applied) {

@@ -17,7 +17,7 @@ use crate::shard::apply_result::SideEffect;
 use crate::shard::entry::{DeliveryStep, Op, QueueLimits};
 use crate::shard::queue::{DENIED_MARK, QueueSlot};
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::Owner;
+use crate::shard::session::owner::SessionOwner;
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session_state::Recipient;
 use crate::shard::session_state::locks::{BacklogLock, side_queue_of};
@@ -70,7 +70,7 @@ impl ShardState {
             return None;
         }
         let user = match self.owner(record.session_id)? {
-            Owner::User(name) if !name.is_empty() => Some(&**name),
+            SessionOwner::User(name) if !name.is_empty() => Some(&**name),
             _ => None,
         };
         let rules = match current(&record.client_id, user) {

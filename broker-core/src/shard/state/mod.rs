@@ -44,7 +44,7 @@ use super::downtime::DowntimeLog;
 use super::entry::{FencingToken, Op, PublishOp, QueueLimits, ShardEntry};
 use super::late_wills::WillOp;
 use super::outbox::ShardOutboxes;
-use super::request_id::{GatewayId, Producer, SequenceStamp, UnloggedPublishId};
+use super::request_id::{GatewayId, RequestSender, SequenceStamp, UnloggedPublishId};
 use super::retained_op::RetainedOp;
 use super::shard_set::ShardSet;
 use crate::base::feature_level::FeatureLevel;
@@ -198,11 +198,16 @@ impl ShardState {
 
     /// Executes `op` for its sender `producer`, which is `None` if the shard's leader or a
     /// standalone node created the entry itself.
-    fn execute(&mut self, producer: Option<Producer>, op: &Op, effects: &mut Vec<SideEffect>) -> ApplyResult {
+    fn execute(
+        &mut self,
+        producer: Option<RequestSender>,
+        op: &Op,
+        effects: &mut Vec<SideEffect>,
+    ) -> ApplyResult {
         if !may_request(producer, op) {
             return ApplyResult::UnknownProducer;
         }
-        let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
+        let gateway = producer.and_then(RequestSender::gateway).unwrap_or_default();
         match op {
             Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => ApplyResult::Applied,
             Op::Tick => {
@@ -486,7 +491,7 @@ impl ShardState {
             WillOp::GatewaysAlive(times) => {
                 // An earlier entry may have dropped a gateway since the leader listed it.
                 for (gateway, at) in times {
-                    if self.streams.last_sequence(Producer::Gateway(*gateway)) > 0 {
+                    if self.streams.last_sequence(RequestSender::Gateway(*gateway)) > 0 {
                         self.sessions.will_times.on_alive(*gateway, *at);
                     }
                 }
@@ -496,8 +501,8 @@ impl ShardState {
 
     /// Records the time of a gateway's request, if it has registered a retained will message or written a
     /// retained message. A standalone node sends no requests, and its will messages are never late.
-    fn date_request(&mut self, producer: Producer, op: &Op, verdict: &ApplyResult) {
-        let Producer::Gateway(gateway) = producer else { return };
+    fn date_request(&mut self, producer: RequestSender, op: &Op, verdict: &ApplyResult) {
+        let RequestSender::Gateway(gateway) = producer else { return };
         if self.context.level < FeatureLevel::LATE_WILLS {
             return;
         }
@@ -527,7 +532,7 @@ fn standalone_placement() -> ShardMap {
 /// Whether the sender `producer` may request `op`. Gateways request client operations, and other
 /// shards request operations for their sessions. `None` is the shard's own leader, which requests
 /// maintenance operations, or a standalone node, which also requests client operations.
-fn may_request(producer: Option<Producer>, op: &Op) -> bool {
+fn may_request(producer: Option<RequestSender>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),
         Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } | Op::Backlog(_) => producer.is_none(),
@@ -535,11 +540,11 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::UnsubscribeClean { .. }
         | Op::CleanProgress { .. }
         | Op::RetryUnlogged { .. } => {
-            matches!(producer, Some(Producer::Gateway(_)))
+            matches!(producer, Some(RequestSender::Gateway(_)))
         }
         Op::Will(WillOp::GatewaysAlive(_)) | Op::Suspension(_) | Op::Downtime(_) => producer.is_none(),
-        Op::Will(WillOp::Closed { .. }) => matches!(producer, Some(Producer::Gateway(_))),
-        Op::Peer(_) => matches!(producer, Some(Producer::Shard(_))),
+        Op::Will(WillOp::Closed { .. }) => matches!(producer, Some(RequestSender::Gateway(_))),
+        Op::Peer(_) => matches!(producer, Some(RequestSender::Shard(_))),
         Op::Attach(_)
         | Op::AttachAs { .. }
         | Op::Own { .. }
@@ -556,6 +561,6 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::Connection(_)
         | Op::Retained(_)
         | Op::ProgressBatch(_)
-        | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
+        | Op::Touch { .. } => !matches!(producer, Some(RequestSender::Shard(_))),
     }
 }

@@ -10,10 +10,10 @@ use crate::shard::clean_queue::CleanSessionQueue;
 use crate::shard::cross_shard::CrossShardOp;
 use crate::shard::entry::{FencingToken, Op};
 use crate::shard::queue::{QueueSlot, QueuedMessage};
-use crate::shard::request_id::{GatewayId, Producer, UnloggedPublishId};
-use crate::shard::retained_cursors::{CursorTarget, RetainedSource};
+use crate::shard::request_id::{GatewayId, RequestSender, UnloggedPublishId};
+use crate::shard::retained_cursors::{DestinationQueue, RetainedSource};
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::{Owner, OwnerClaim};
+use crate::shard::session::owner::{OwnerClaim, SessionOwner};
 use crate::shard::session_state::SessionShardState;
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
@@ -49,12 +49,12 @@ impl ShardState {
 
     /// The owner of a session; `None` if it was created before sessions had owners and has not been
     /// claimed since.
-    pub(crate) fn owner(&self, session: SessionId) -> Option<&Owner> {
+    pub(crate) fn owner(&self, session: SessionId) -> Option<&SessionOwner> {
         self.sessions.owner(session)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub(crate) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&Owner> {
+    pub(crate) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&SessionOwner> {
         self.sessions.conflicting_owner(client_id, claim)
     }
 
@@ -195,7 +195,7 @@ impl ShardState {
 
     /// Whether a session has retained messages that are not in its queue yet.
     pub(crate) fn has_retained_cursor(&self, session: SessionId) -> bool {
-        self.topics.cursors.has_cursor(CursorTarget::Session(session))
+        self.topics.cursors.has_cursor(DestinationQueue::Session(session))
     }
 
     /// The number of durable sessions and clean subscriptions that read retained messages through a cursor.
@@ -275,7 +275,7 @@ impl ShardState {
 
     /// The sequence number of the last applied request from `producer` (a gateway or another
     /// shard), or 0 if there is none.
-    pub fn last_sequence(&self, producer: Producer) -> u64 {
+    pub fn last_sequence(&self, producer: RequestSender) -> u64 {
         self.streams.last_sequence(producer)
     }
 
@@ -287,7 +287,7 @@ impl ShardState {
 
     /// The cached response to a gateway's request, if the request was applied and the gateway has
     /// not confirmed the response.
-    pub fn cached_response(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
+    pub fn cached_response(&self, producer: RequestSender, sequence: u64) -> Option<&CachedResponse> {
         self.streams.response(producer, sequence)
     }
 

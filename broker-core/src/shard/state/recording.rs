@@ -9,7 +9,7 @@ use crate::base::ids::{ARCHIVE_ID_PREFIX, ARCHIVE_STOPPED_PREFIX, Offset, Sessio
 use crate::codec::QoS;
 use crate::membership::settings::Settings;
 use crate::message::Message;
-use crate::message::annotation::Annotation;
+use crate::message::annotation::ArrivalStamp;
 use crate::message::recording::{RECORDING_ID, RecordingGap, barrier_marker};
 use crate::shard::apply_result::SideEffect;
 use crate::shard::queue::QueuedMessage;
@@ -142,7 +142,7 @@ impl TopicState {
     pub(super) fn append_timestamped(&mut self, message: &Message, context: &ShardContext) -> Offset {
         let mut copy = message.clone();
         let arrived_at = Some(context.clock.wall(context.time));
-        copy.annotate(Annotation { arrived_at, queues_qos0: message.queues_qos0() });
+        copy.annotate(ArrivalStamp { arrived_at, queues_qos0: message.queues_qos0() });
         self.messages.append_as(Rc::new(copy), false)
     }
 

@@ -11,7 +11,7 @@ use crate::message::{self, Message};
 use crate::shard::apply_result::{ApplyResult, SideEffect};
 use crate::shard::clean_queue::{CleanQueueEntry, CleanSessionQueue};
 use crate::shard::request_id::{FencingToken, GatewayId};
-use crate::shard::retained_cursors::CursorTarget;
+use crate::shard::retained_cursors::DestinationQueue;
 use crate::shard::retained_op::RetainedOp;
 use crate::shard::session::Subscription;
 use crate::shard::session_state::Recipient;
@@ -35,7 +35,7 @@ impl TopicState {
         if context.level < FeatureLevel::RETAINED_CURSORS || is_internal {
             return self.retained.matching(filter);
         }
-        let (reader, is_reading) = (CursorTarget::Session(session), self.cursors.end(session).is_some());
+        let (reader, is_reading) = (DestinationQueue::Session(session), self.cursors.end(session).is_some());
         let source = self.retained.source(&self.messages, context.placement);
         match source.single_batch(filter) {
             Some(offsets) if !is_reading => return offsets,
@@ -73,9 +73,9 @@ impl TopicState {
         if offsets.is_some() && (has_capacity || self.cursors.is_empty()) {
             return offsets;
         }
-        self.cursors.open(CursorTarget::Clean(gateway, tag), filter, None, source);
+        self.cursors.open(DestinationQueue::Clean(gateway, tag), filter, None, source);
         if has_capacity {
-            self.queue_batch(CursorTarget::Clean(gateway, tag), context, effects);
+            self.queue_batch(DestinationQueue::Clean(gateway, tag), context, effects);
         }
         None
     }
@@ -89,19 +89,19 @@ impl TopicState {
     ) -> ApplyResult {
         let (reader, end, is_last) = match op {
             RetainedOp::Fetch { session, sent } => {
-                let reader = CursorTarget::Session(session.session_id);
+                let reader = DestinationQueue::Session(session.session_id);
                 self.queue_batch(reader, context, effects);
                 // Until the last batch is sent, a new connection must also learn to hold back QoS 0.
                 let end = self.cursors.end(session.session_id).unwrap_or(sent);
                 (reader, end, !self.cursors.has_cursor(reader) && sent >= end)
             }
             RetainedOp::FetchClean { tag } => {
-                let reader = CursorTarget::Clean(gateway, tag);
+                let reader = DestinationQueue::Clean(gateway, tag);
                 self.queue_batch(reader, context, effects);
                 (reader, self.clean_tail(gateway), !self.cursors.has_cursor(reader))
             }
             RetainedOp::CloseClean { tag } => {
-                (CursorTarget::Clean(gateway, tag), self.clean_tail(gateway), true)
+                (DestinationQueue::Clean(gateway, tag), self.clean_tail(gateway), true)
             }
         };
         if is_last {
@@ -205,11 +205,16 @@ impl TopicState {
         self.on_retained_changed(previous, effects);
     }
 
-    fn queue_batch(&mut self, reader: CursorTarget, context: &ShardContext, effects: &mut Vec<SideEffect>) {
+    fn queue_batch(
+        &mut self,
+        reader: DestinationQueue,
+        context: &ShardContext,
+        effects: &mut Vec<SideEffect>,
+    ) {
         let messages_max = match reader {
             // Leave most of a small queue to live messages.
-            CursorTarget::Session(_) => (context.limits.queue_messages_max as usize / 4).max(1),
-            CursorTarget::Clean(..) => usize::MAX,
+            DestinationQueue::Session(_) => (context.limits.queue_messages_max as usize / 4).max(1),
+            DestinationQueue::Clean(..) => usize::MAX,
         };
         let source = self.retained.source(&self.messages, context.placement);
         let (offsets, subscription) = self.cursors.next_batch(reader, messages_max, source);
@@ -218,20 +223,20 @@ impl TopicState {
 
     fn queue_retained(
         &mut self,
-        reader: CursorTarget,
+        reader: DestinationQueue,
         subscription: Option<Subscription>,
         offsets: &[Offset],
         context: &ShardContext,
         effects: &mut Vec<SideEffect>,
     ) {
         match (reader, subscription) {
-            (CursorTarget::Clean(gateway, tag), _) => {
+            (DestinationQueue::Clean(gateway, tag), _) => {
                 for &offset in offsets {
                     let entry = CleanQueueEntry { offset, tag: Some(tag) };
                     self.clean_queues.enqueue(gateway, entry, None, &mut self.messages, None, effects);
                 }
             }
-            (CursorTarget::Session(session), Some(subscription)) => {
+            (DestinationQueue::Session(session), Some(subscription)) => {
                 let limits = self.retained.with_room_for_all(&context.limits);
                 for &offset in offsets {
                     let message = self.messages.get(offset);
@@ -245,7 +250,7 @@ impl TopicState {
                 }
                 self.cursors.set_end(session, self.session_states.by_session()[&session].queue.tail());
             }
-            (CursorTarget::Session(_), None) => {}
+            (DestinationQueue::Session(_), None) => {}
         }
     }
 
@@ -256,8 +261,8 @@ impl TopicState {
     /// Whether the queue of each reader exists.
     pub(super) fn has_queues_of_readers(&self) -> bool {
         self.cursors.readers().all(|reader| match reader {
-            CursorTarget::Session(session) => self.session_states.get(session).is_some(),
-            CursorTarget::Clean(gateway, _) => self.clean_queues.by_gateway().contains_key(&gateway),
+            DestinationQueue::Session(session) => self.session_states.get(session).is_some(),
+            DestinationQueue::Clean(gateway, _) => self.clean_queues.by_gateway().contains_key(&gateway),
         })
     }
 }

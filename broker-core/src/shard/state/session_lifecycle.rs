@@ -16,12 +16,12 @@ use crate::shard::admin::AdminState;
 use crate::shard::apply_result::{ApplyResult, SideEffect};
 use crate::shard::cross_shard::{CrossShardOp, SendProgress};
 use crate::shard::deadlines::ALIVE_INTERVAL;
-use crate::shard::entry::{AttachOp, AttachPrecondition, DetachOp, FencingToken, OldConnection};
+use crate::shard::entry::{AttachOp, AttachPrecondition, DetachOp, FencingToken, TakeoverDeliveryState};
 use crate::shard::outbox::ShardOutboxes;
 use crate::shard::presence::{self, ConnectionInfo};
 use crate::shard::request_id::GatewayId;
 use crate::shard::session::migration::MigrationChunk;
-use crate::shard::session::owner::{Owner, OwnerClaim};
+use crate::shard::session::owner::{OwnerClaim, SessionOwner};
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session::{SessionRecord, Subscription};
 use crate::shard::shard_set::ShardSet;
@@ -121,7 +121,7 @@ impl SessionLifecycle<'_> {
             self.sessions.will_times.ends.remove(&detach.session.session_id);
         }
         self.announce_close(detach.session.session_id, presence::SOCKET_CLOSED);
-        let connection = OldConnection::Sent(detach.session, detach.sent.clone());
+        let connection = TakeoverDeliveryState::Sent(detach.session, detach.sent.clone());
         let closed_at = self.router.context.time + Duration::from_millis(detach.grace_ms.into());
         self.close(detach.session.session_id, closed_at, &connection);
         ApplyResult::Applied
@@ -172,7 +172,7 @@ impl SessionLifecycle<'_> {
             if let Some(gateway) = will_gateway {
                 self.sessions.will_times.on_orphaned(session, gateway);
             }
-            self.close(session, closed_at, &OldConnection::Unknown);
+            self.close(session, closed_at, &TakeoverDeliveryState::Unknown);
         }
     }
 
@@ -202,7 +202,7 @@ impl SessionLifecycle<'_> {
             let fencing_token = record.fencing_token();
             self.date_eviction(session, gateway);
             self.announce_close(session, presence::KICKED);
-            self.unbind_all(fencing_token, &OldConnection::Unknown);
+            self.unbind_all(fencing_token, &TakeoverDeliveryState::Unknown);
             self.router.effects.push(SideEffect::Evicted { session: fencing_token, gateway });
         }
         self.end(session, SessionEnd::Deleted);
@@ -298,7 +298,7 @@ impl SessionLifecycle<'_> {
     pub(super) fn import(
         &mut self,
         client_id: &ByteString,
-        user: &Owner,
+        user: &SessionOwner,
         expiry_s: u32,
         chunk: &MigrationChunk,
         level: FeatureLevel,
@@ -339,7 +339,12 @@ impl SessionLifecycle<'_> {
 
     /// Creates a disconnected session for a client that is about to connect. The session limit is
     /// not checked here, only when clients attach.
-    fn create_disconnected(&mut self, client_id: &ByteString, user: &Owner, expiry_s: u32) -> SessionId {
+    fn create_disconnected(
+        &mut self,
+        client_id: &ByteString,
+        user: &SessionOwner,
+        expiry_s: u32,
+    ) -> SessionId {
         let session = self.sessions.create(client_id, expiry_s);
         self.sessions.set_owner(session, user);
         let record = self.sessions.get_mut(session).expect("the session was created above");
@@ -388,7 +393,7 @@ impl SessionLifecycle<'_> {
 
     /// Handles the end of a session's connection. The session expiry and the will delay start at
     /// `closed_at`.
-    fn close(&mut self, session: SessionId, closed_at: WallTime, connection: &OldConnection) {
+    fn close(&mut self, session: SessionId, closed_at: WallTime, connection: &TakeoverDeliveryState) {
         let record = self.sessions.get_mut(session).expect("a connected session has a record");
         let fencing_token = record.fencing_token();
         record.detach(closed_at);
@@ -413,15 +418,15 @@ impl SessionLifecycle<'_> {
 
     /// Notifies every shard that holds state for the session that a connection has closed. Each
     /// `Unbind` operation reports how much of the receiving shard's queue was sent to the client.
-    fn unbind_all(&mut self, fencing_token: FencingToken, connection: &OldConnection) {
+    fn unbind_all(&mut self, fencing_token: FencingToken, connection: &TakeoverDeliveryState) {
         for shard in self.sessions.records()[&fencing_token.session_id].involved_shards().iter() {
             let sent = match connection {
-                OldConnection::Silent => SendProgress::Nothing,
-                OldConnection::Sent(sender, upto) if *sender == fencing_token => {
+                TakeoverDeliveryState::Silent => SendProgress::Nothing,
+                TakeoverDeliveryState::Sent(sender, upto) if *sender == fencing_token => {
                     let upto = upto.iter().find(|(queue_shard, _)| *queue_shard == shard);
                     upto.map_or(SendProgress::Nothing, |(_, position)| SendProgress::Below(*position))
                 }
-                OldConnection::Sent(..) | OldConnection::Unknown => SendProgress::Unknown,
+                TakeoverDeliveryState::Sent(..) | TakeoverDeliveryState::Unknown => SendProgress::Unknown,
             };
             self.router.send(shard, CrossShardOp::Unbind { fencing_token, sent });
         }

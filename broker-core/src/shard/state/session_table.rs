@@ -11,7 +11,7 @@ use crate::shard::late_wills::WillTimes;
 use crate::shard::presence::PendingPresenceEvents;
 use crate::shard::request_id::FencingToken;
 use crate::shard::session::SessionRecord;
-use crate::shard::session::owner::{Owner, OwnerClaim};
+use crate::shard::session::owner::{OwnerClaim, SessionOwner};
 use crate::shard::session_map::SessionMap;
 use crate::shard::shard_set::ShardSet;
 use bytestring::ByteString;
@@ -23,7 +23,7 @@ pub(super) struct SessionTable {
     next_session_id: SessionId,
     records: SessionMap<SessionRecord>,
     /// The owner of each session. A session that is not listed has no owner yet.
-    owners: SharedMap<SessionId, LazyBox<Owner>>,
+    owners: SharedMap<SessionId, LazyBox<SessionOwner>>,
     by_client_id: NameIndex,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<SessionId>,
@@ -31,15 +31,15 @@ pub(super) struct SessionTable {
     retained_wills: BTreeSet<SessionId>,
     pub(super) will_times: WillTimes,
     pub(super) announcements: PendingPresenceEvents,
-    close_times: CloseTimes,
+    close_times: DisconnectTimes,
 }
 
 /// When each session that never expires was last disconnected, for the admin API. Snapshots omit
 /// these times, so they are not part of the replicated state, and must not affect its behaviour.
 #[derive(Clone, Debug)]
-struct CloseTimes(SharedMap<SessionId, WallTime>);
+struct DisconnectTimes(SharedMap<SessionId, WallTime>);
 
-impl PartialEq for CloseTimes {
+impl PartialEq for DisconnectTimes {
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -56,7 +56,7 @@ impl SessionTable {
             retained_wills: BTreeSet::new(),
             will_times: WillTimes::default(),
             announcements: PendingPresenceEvents::default(),
-            close_times: CloseTimes(SharedMap::new()),
+            close_times: DisconnectTimes(SharedMap::new()),
         }
     }
 
@@ -64,7 +64,7 @@ impl SessionTable {
     pub(super) async fn restore(
         next_session_id: SessionId,
         records: Vec<SessionRecord>,
-        owners: SharedMap<SessionId, LazyBox<Owner>>,
+        owners: SharedMap<SessionId, LazyBox<SessionOwner>>,
         deadlines: &mut Deadlines,
         budget: &StepBudget,
     ) -> Self {
@@ -89,7 +89,7 @@ impl SessionTable {
         &self.records
     }
 
-    pub(super) fn owners(&self) -> &SharedMap<SessionId, LazyBox<Owner>> {
+    pub(super) fn owners(&self) -> &SharedMap<SessionId, LazyBox<SessionOwner>> {
         &self.owners
     }
 
@@ -127,20 +127,20 @@ impl SessionTable {
         self.find(client_id).map(|session| &self.records[&session])
     }
 
-    pub(super) fn owner(&self, session: SessionId) -> Option<&Owner> {
+    pub(super) fn owner(&self, session: SessionId) -> Option<&SessionOwner> {
         self.owners.get(&session).map(|owner| &**owner)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub(super) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&Owner> {
+    pub(super) fn conflicting_owner(&self, client_id: &str, claim: &OwnerClaim) -> Option<&SessionOwner> {
         self.owner(self.find(client_id)?).filter(|owner| !claim.covers(owner))
     }
 
-    pub(super) fn set_owner(&mut self, session: SessionId, user: &Owner) {
+    pub(super) fn set_owner(&mut self, session: SessionId, user: &SessionOwner) {
         self.owners.insert(session, LazyBox::of(user.clone()));
     }
 
-    pub(super) fn set_owner_if_none(&mut self, session: SessionId, user: &Owner) {
+    pub(super) fn set_owner_if_none(&mut self, session: SessionId, user: &SessionOwner) {
         self.owners.get_or_insert_with(&session, || LazyBox::of(user.clone()));
     }
 

@@ -7,7 +7,7 @@ use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
-use crate::message::annotation::Annotation;
+use crate::message::annotation::ArrivalStamp;
 use crate::message::audience::{MessageAudience, SharedGroupRoute};
 use crate::message::{self, Message, bridged_expiry};
 use crate::shard::apply_result::{ApplyResult, SideEffect};
@@ -20,7 +20,7 @@ use crate::shard::publisher_fencing::PublisherFencing;
 use crate::shard::queue::QueuedMessage;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
-use crate::shard::retained_cursors::{CursorTarget, RetainedCursors};
+use crate::shard::retained_cursors::{DestinationQueue, RetainedCursors};
 use crate::shard::session::Subscription;
 use crate::shard::session_state::overflow;
 use crate::shard::session_state::retired::RetiredQueues;
@@ -410,7 +410,7 @@ impl TopicState {
         self.shared.clean_members.remove(&session);
         let Some(mut session_state) = self.session_states.remove(session) else { return };
         self.stuck.remove(&session);
-        self.cursors.remove(CursorTarget::Session(session));
+        self.cursors.remove(DestinationQueue::Session(session));
         for filter in session_state.routes.keys() {
             self.remove_route(filter, session);
         }
@@ -456,7 +456,7 @@ impl TopicState {
         message.expires_at = message::expires_at(context.time, expiry_s);
         if context.level >= FeatureLevel::ANNOTATIONS && will.is_annotated() {
             let arrived_at = Some(context.clock.wall(context.time));
-            message.annotate(Annotation { arrived_at, queues_qos0: will.queues_qos0() });
+            message.annotate(ArrivalStamp { arrived_at, queues_qos0: will.queues_qos0() });
         }
         let is_full =
             message.retain && self.retained.would_overflow(&message, &self.messages, &context.limits);

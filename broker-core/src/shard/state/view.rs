@@ -5,12 +5,12 @@ use crate::base::ids::is_archive;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::{Message, is_internal};
-use crate::shard::Owner;
+use crate::shard::SessionOwner;
 use crate::shard::queue::QueueSlot;
 use crate::shard::session::{NEVER_S, SessionRecord};
 use crate::shard::session_state::overflow;
 use crate::topic::TopicFilter;
-use crate::view::entries::{GroupEntry, QueueEntry, SessionEntry};
+use crate::view::entries::{QueueEntry, SessionEntry, SharedGroupEntry};
 use crate::view::{
     FullestQueue, HomeSessionView, ListQuery, RetainedView, SessionView, ShardStats, payload_preview,
 };
@@ -58,8 +58,8 @@ impl ShardState {
     /// The user who owns the session of `client`.
     pub(crate) fn user_of(&self, client: &str) -> Option<ByteString> {
         match self.owner(self.sessions.find(client)?)? {
-            Owner::User(name) => Some(name.clone()),
-            Owner::Anonymous => None,
+            SessionOwner::User(name) => Some(name.clone()),
+            SessionOwner::Anonymous => None,
         }
     }
 
@@ -184,7 +184,7 @@ impl ShardState {
     }
 
     /// The shared subscriptions with queues. Of the shards in which a filter can match, the first lists it.
-    pub(crate) fn group_entries(&self) -> impl Iterator<Item = GroupEntry<'_>> {
+    pub(crate) fn group_entries(&self) -> impl Iterator<Item = SharedGroupEntry<'_>> {
         let (shared, shard) = (&self.topics.shared, self.context.shard);
         let is_listed = move |filter: &TopicFilter| {
             shared.has_queues() && self.context.shards_of(filter).iter().next() == Some(shard)
@@ -192,7 +192,7 @@ impl ShardState {
         shared.groups().iter().filter(move |(filter, _)| is_listed(filter)).map(move |(filter, group)| {
             let members = group.sessions().filter_map(|session| self.session_state(session));
             let members = members.map(|member| (&*member.client_id, member.bound.is_some())).collect();
-            GroupEntry { name: filter.to_string(), shard, members }
+            SharedGroupEntry { name: filter.to_string(), shard, members }
         })
     }
 
@@ -235,8 +235,8 @@ impl ShardState {
         SessionEntry {
             client: &record.client_id,
             user: match self.sessions.owner(record.session_id) {
-                Some(Owner::User(name)) => Some(name),
-                Some(Owner::Anonymous) | None => None,
+                Some(SessionOwner::User(name)) => Some(name),
+                Some(SessionOwner::Anonymous) | None => None,
             },
             shard: self.context.shard,
             connected_to: record.gateway.map(|gateway| gateway.node),

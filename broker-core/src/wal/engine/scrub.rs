@@ -35,7 +35,7 @@ struct ScrubPosition {
 }
 
 /// A file that recovery needs.
-enum NeededFile {
+enum FileToScrub {
     Snapshot(Lsn),
     /// The records before `end` must be intact.
     Segment {
@@ -74,10 +74,10 @@ impl<D: Disk> Wal<D> {
         };
         before_read(&name);
         let bytes = match (&file, position) {
-            (NeededFile::Segment { segment, end }, Some(position)) if Lsn(position.number) < *end => {
+            (FileToScrub::Segment { segment, end }, Some(position)) if Lsn(position.number) < *end => {
                 usize::try_from(segment.bytes).map_or(SLICE_BYTES, |bytes| bytes.min(SLICE_BYTES))
             }
-            (NeededFile::Snapshot(_), Some(_)) => SLICE_BYTES,
+            (FileToScrub::Snapshot(_), Some(_)) => SLICE_BYTES,
             _ => DATA_START,
         };
         let verified = match (file, position) {
@@ -85,10 +85,10 @@ impl<D: Disk> Wal<D> {
                 scrub.partial = Vec::new();
                 self.verify_header(&name, &file)
             }
-            (NeededFile::Snapshot(_), Some(position)) => {
+            (FileToScrub::Snapshot(_), Some(position)) => {
                 self.verify_chunks(&name, position, &mut scrub.partial)
             }
-            (NeededFile::Segment { segment, end }, Some(position)) => {
+            (FileToScrub::Segment { segment, end }, Some(position)) => {
                 self.verify_frames(&segment, end, position, &mut scrub.partial)
             }
         };
@@ -103,9 +103,9 @@ impl<D: Disk> Wal<D> {
 
     /// The newest snapshot and all segments. Recovery reads only the header of a segment that the snapshot
     /// covers.
-    fn needed_files(&self) -> BTreeMap<String, NeededFile> {
+    fn needed_files(&self) -> BTreeMap<String, FileToScrub> {
         let (mut files, covered) = (BTreeMap::new(), self.snapshots.last().copied());
-        files.extend(covered.map(|upto| (snapshot::name(upto), NeededFile::Snapshot(upto))));
+        files.extend(covered.map(|upto| (snapshot::name(upto), FileToScrub::Snapshot(upto))));
         let segments = &self.space.segments;
         for (index, segment) in segments.iter().enumerate() {
             let end = match segments.get(index + 1) {
@@ -113,12 +113,12 @@ impl<D: Disk> Wal<D> {
                 Some(next) => next.first,
                 None => self.durable.next(),
             };
-            files.insert(segment.name.clone(), NeededFile::Segment { segment: segment.clone(), end });
+            files.insert(segment.name.clone(), FileToScrub::Segment { segment: segment.clone(), end });
         }
         files
     }
 
-    fn verify_header(&mut self, name: &str, file: &NeededFile) -> ScrubStepResult {
+    fn verify_header(&mut self, name: &str, file: &FileToScrub) -> ScrubStepResult {
         // An open handle still reads a deleted file, so look for its name.
         if !self.disk.list().map_err(unreadable)?.iter().any(|listed| listed == name) {
             return Err("the file is missing".to_owned());
@@ -126,14 +126,14 @@ impl<D: Disk> Wal<D> {
         let (stored, identity) =
             (self.disk.read_at(name, 0, DATA_START).map_err(unreadable)?, self.space.identity);
         let (is_intact, first) = match file {
-            NeededFile::Snapshot(upto) => {
+            FileToScrub::Snapshot(upto) => {
                 let bytes = self.disk.len(name).map_err(unreadable)?;
                 (
                     snapshot::has_header(&stored, identity, *upto, bytes),
                     ScrubPosition { offset: HEADER_BYTES, number: 0 },
                 )
             }
-            NeededFile::Segment { segment, .. } => (
+            FileToScrub::Segment { segment, .. } => (
                 stored.len() == DATA_START && stored.starts_with(&segment.header(identity).encode()),
                 ScrubPosition { offset: DATA_START, number: segment.first.0 },
             ),

@@ -2,7 +2,7 @@
 
 use super::{config, connack, queued, remote_payloads, rule};
 use crate::support::is_disconnect;
-use broker_core::internal::bridge::{BridgeConfig, BridgeEntry, BridgeState, Rule};
+use broker_core::internal::bridge::{BridgeConfig, BridgeState, ConfiguredBridge, Rule};
 use quorate_testbed::prelude::*;
 
 fn with_out(filter: &str) -> BridgeConfig {
@@ -11,7 +11,7 @@ fn with_out(filter: &str) -> BridgeConfig {
 
 /// Gives `node` a bridge with a key, or no bridge, as a reload of its own configuration file would.
 fn reconfigure(bed: &mut Testbed, node: u32, bridge: Option<(usize, BridgeConfig)>) {
-    let entry = bridge.map(|(key, config)| BridgeEntry { key, config, may_differ: true });
+    let entry = bridge.map(|(key, config)| ConfiguredBridge { key, config, may_differ: true });
     bed.bridge_port(node).reconfigure(entry.into_iter().collect());
     bed.wake(node);
 }

@@ -1,7 +1,7 @@
 //! The simulated system: nodes with Raft groups, a workload of proposals, leadership transfers and replica
 //! moves, and the final checks.
 
-use super::node::{Process, RaftFrame, ShardAssignments, node_id};
+use super::node::{NodeProcess, RaftFrame, ShardAssignments, node_id};
 use super::state_machine::SafetyChecker;
 use broker_core::ids::ShardId;
 use broker_core::internal::raft::TICK;
@@ -55,7 +55,7 @@ pub(crate) struct RaftTestCluster {
     sync_us: RandomRange,
     proposal_interval_ms_max: u64,
     moves_replicas: bool,
-    processes: Vec<Option<Process>>,
+    processes: Vec<Option<NodeProcess>>,
     assignments: ShardAssignments,
     /// Each node's copy of `assignments`. It may be stale, and it survives crashes.
     views: Vec<ShardAssignments>,
@@ -109,7 +109,7 @@ impl RaftTestCluster {
     }
 
     /// Runs one event-loop turn of `node`, unless it is down.
-    fn turn(&mut self, world: &mut World<Self>, node: Node, input: impl FnOnce(&mut Process)) {
+    fn turn(&mut self, world: &mut World<Self>, node: Node, input: impl FnOnce(&mut NodeProcess)) {
         let Some(process) = &mut self.processes[node.0] else { return };
         input(process);
         let turn = process.end_turn(&mut self.checkers, world.now());
@@ -221,7 +221,7 @@ impl System for RaftTestCluster {
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         world.host(node).disk.set_crash_model(CrashModel::HARSH);
-        let mut process = Process::open(node, self.seed, world.host(node).disk.clone());
+        let mut process = NodeProcess::open(node, self.seed, world.host(node).disk.clone());
         self.summary.joins += process.reconcile_replicas(&self.views[node.0]);
         self.processes[node.0] = Some(process);
         // Snapshots in the first turn come from the node's own disk, so do not count them as installs.
@@ -266,7 +266,7 @@ impl System for RaftTestCluster {
     fn handle_event(&mut self, world: &mut World<Self>, event: Event) {
         match event {
             Event::Tick(node) => self.tick(world, node),
-            Event::Synced(node) => self.turn(world, node, Process::complete_sync),
+            Event::Synced(node) => self.turn(world, node, NodeProcess::complete_sync),
             Event::Receive { node, from, frame } => self.turn(world, node, |it| it.receive(from, &frame)),
             Event::Propose(_) | Event::Move(_) if world.context.is_healed() => {}
             Event::Propose(shard) => {

@@ -43,7 +43,7 @@ pub(crate) struct TestReplica {
 }
 
 /// The in-memory state of a node, which is lost in a crash.
-pub(crate) struct Process {
+pub(crate) struct NodeProcess {
     pub(crate) id: NodeId,
     pub(crate) replicas: BTreeMap<ShardId, TestReplica>,
     seed: u64,
@@ -69,7 +69,7 @@ pub(crate) fn node_id(node: Node) -> NodeId {
     NodeId(node.0 as u32)
 }
 
-impl Process {
+impl NodeProcess {
     /// Recovers the node's state from `disk`.
     pub(crate) fn open(node: Node, seed: u64, disk: Disk) -> Self {
         let [mut records, mut snapshots] =
@@ -81,7 +81,7 @@ impl Process {
         let opened = NodeLog::open(&Recovered { snapshot, records }).expect("the written log is readable");
         let (replicas, syncs, proposed) = Default::default();
         let mut process =
-            Process { id: node_id(node), replicas, seed, log: opened.log, disk, syncs, proposed };
+            NodeProcess { id: node_id(node), replicas, seed, log: opened.log, disk, syncs, proposed };
         process.log.increment_boot_epoch();
         for (shard, replica) in opened.replicas {
             process.insert(shard, RaftGroup::open(process.setup(shard), replica, &process.log));

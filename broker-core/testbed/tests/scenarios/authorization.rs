@@ -58,10 +58,10 @@ fn secret_will() -> Will {
     will("secret/1", "x", 0)
 }
 
-type AccessPath = (&'static str, fn(&mut Fixture));
+type AclTestCase = (&'static str, fn(&mut Fixture));
 
 /// Ways in which an unauthorized client could try to publish to `secret/1`.
-const TO_PUBLISH: [AccessPath; 9] = [
+const TO_PUBLISH: [AclTestCase; 9] = [
     ("PUBLISH, QoS 0", |fixture| {
         fixture.connect_restricted();
         fixture.harness.send("it", publish("secret/1", "x", QOS0, 0));
@@ -109,7 +109,7 @@ const TO_PUBLISH: [AccessPath; 9] = [
 ];
 
 /// Ways in which an unauthorized client could try to receive `secret/1`.
-const TO_RECEIVE: [AccessPath; 10] = [
+const TO_RECEIVE: [AclTestCase; 10] = [
     ("SUBSCRIBE to the topic", |fixture| {
         fixture.connect_restricted();
         fixture.subscribe("secret/1");
@@ -174,7 +174,7 @@ const TO_RECEIVE: [AccessPath; 10] = [
 
 /// Runs one case. Returns the error codes sent to the client under test, and whether `receiver` got
 /// the message.
-fn run_case(path: AccessPath, kind: ClientKind, permissions: Permissions, receiver: &str) -> (String, bool) {
+fn run_case(path: AclTestCase, kind: ClientKind, permissions: Permissions, receiver: &str) -> (String, bool) {
     let mut fixture = Fixture { harness: Harness::new(), kind, permissions };
     fixture.harness.connect_subscriber("other", clean("other"), "secret/#", QOS2);
     fixture.harness.timeline();
@@ -191,7 +191,7 @@ fn run_case(path: AccessPath, kind: ClientKind, permissions: Permissions, receiv
     (codes.collect::<Vec<_>>().join(", "), arrived)
 }
 
-fn table(paths: &[AccessPath], action: Action, receiver: &str) -> String {
+fn table(paths: &[AclTestCase], action: Action, receiver: &str) -> String {
     let mut text = String::new();
     for path in paths {
         let codes = KINDS.map(|kind| {

@@ -4,7 +4,7 @@ use super::render::{render, render_event};
 use broker_core::auth::{AuthRequest, AuthResponse};
 use broker_core::broker::Node;
 use quorate_testbed::prelude::*;
-use quorate_testbed::{NodeOrder, TestbedEvent};
+use quorate_testbed::{NodeScheduling, TestbedEvent};
 
 use broker_core::time::WallTime;
 use broker_core::{Broker, Durability, Input, MemoryPressure};
@@ -38,7 +38,7 @@ impl Harness {
 
     pub(crate) fn with(limits: Limits, durability: Durability) -> Self {
         let mut bed = Testbed::stopped(Config {
-            schedule: NodeOrder::Batched,
+            schedule: NodeScheduling::Batched,
             defers_timers: true,
             wall_at_zero: WallTime::from_millis(1_000_000),
             snapshot_log_bytes: 2_000,

@@ -2,8 +2,8 @@
 
 use super::shard::{apply, apply_peer_op, attach, gateway, publish, request, retained, session, topic_shard};
 use broker_core::ids::{QueuePos, ShardId};
-use broker_core::internal::shard::entry::OldConnection;
-use broker_core::internal::shard::{ApplyResult, CrossShardOp, Op, Producer};
+use broker_core::internal::shard::entry::TakeoverDeliveryState;
+use broker_core::internal::shard::{ApplyResult, CrossShardOp, Op, RequestSender};
 use bytes::Bytes;
 use bytestring::ByteString;
 use quorate_testbed::packets::topic_filter;
@@ -61,9 +61,9 @@ fn newer_gateway_fences_older_ones_but_keeps_remote_bindings() {
 #[test]
 fn operations_from_wrong_producer_kind_are_rejected() {
     let mut state = topic_shard();
-    let (a_gateway, a_shard) = (Producer::Gateway(gateway(1, 1, 0)), Producer::Shard(ShardId(0)));
+    let (a_gateway, a_shard) = (RequestSender::Gateway(gateway(1, 1, 0)), RequestSender::Shard(ShardId(0)));
     let foreign = [
-        (Some(a_shard), attach(OldConnection::Unknown)),
+        (Some(a_shard), attach(TakeoverDeliveryState::Unknown)),
         (Some(a_gateway), Op::GatewayLost(gateway(2, 1, 0))),
         (Some(a_gateway), Op::Peer(CrossShardOp::Retire { session_id: session(1).session_id })),
         (None, Op::CleanProgress { upto: QueuePos(1) }),

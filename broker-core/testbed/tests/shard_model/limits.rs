@@ -8,10 +8,10 @@ use broker_core::codec::packet::{QoS, SubscriptionOptions};
 use broker_core::ids::{QueuePos, SessionEpoch, ShardId};
 use broker_core::internal::message::Message;
 use broker_core::internal::shard::cross_shard::SendProgress;
-use broker_core::internal::shard::entry::{OldConnection, StoredWill};
+use broker_core::internal::shard::entry::{StoredWill, TakeoverDeliveryState};
 use broker_core::internal::shard::{
-    ApplyResult, CrossShardOp, FencingToken, Op, Producer, PublishOp, QueueLimits, ShardState, SideEffect,
-    SnapshotError,
+    ApplyResult, CrossShardOp, FencingToken, Op, PublishOp, QueueLimits, RequestSender, ShardState,
+    SideEffect, SnapshotError,
 };
 use broker_core::limits::Limits;
 use broker_core::membership::ShardMap;
@@ -95,7 +95,7 @@ fn gateway_queue_has_same_limits_as_session_queue() {
     let before = backlog(&state);
     let mut live = retained_publish(1, None, "x");
     live.message = Rc::new(Message { qos: QoS::AtMostOnce, ..(*live.message).clone() });
-    let (_, effects) = apply(&mut state, Some(Producer::Gateway(gateway)), Op::Publish(live.clone()));
+    let (_, effects) = apply(&mut state, Some(RequestSender::Gateway(gateway)), Op::Publish(live.clone()));
     assert_eq!(effects, [SideEffect::Live { message: live.message, subscriber_gateways: vec![gateway] }]);
     assert_eq!(backlog(&state), before, "QoS 0 is not kept");
 
@@ -119,7 +119,7 @@ fn unbind_carries_sent_position_only_for_current_epoch() {
         let session = attached(&mut state, gateway);
         request(&mut state, gateway, Op::Touch { session, shard: ShardId(3) });
         let by = FencingToken { epoch: SessionEpoch(session.epoch.0 - epochs_ago), ..session };
-        let old = OldConnection::Sent(by, vec![(ShardId(3), QueuePos(5))]);
+        let old = TakeoverDeliveryState::Sent(by, vec![(ShardId(3), QueuePos(5))]);
         request(&mut state, gateway, attach(old));
         let unbinds: Vec<&CrossShardOp> = state.outbox(ShardId(3), 1).map(|(_, op)| op).collect();
         assert!(
@@ -139,7 +139,7 @@ fn attach_response_waits_for_will_publication() {
     let topic = topics.into_iter().find(|topic| placement.topic_shard(topic) != ShardId(0));
     let topic = topic.expect("some topic belongs to another shard");
     let topic_shard = placement.topic_shard(&topic);
-    let Op::Attach(mut with_will) = attach(OldConnection::Unknown) else {
+    let Op::Attach(mut with_will) = attach(TakeoverDeliveryState::Unknown) else {
         unreachable!("the helper builds this operation")
     };
     with_will.will = Some(StoredWill {
@@ -148,8 +148,9 @@ fn attach_response_waits_for_will_publication() {
         message: Message { topic, ..(*publish.message).clone() },
     });
     request(&mut state, gateway, Op::Attach(with_will));
-    request(&mut state, gateway, attach(OldConnection::Unknown));
-    let answer = state.cached_response(Producer::Gateway(gateway), 2).expect("the response is still cached");
+    request(&mut state, gateway, attach(TakeoverDeliveryState::Unknown));
+    let answer =
+        state.cached_response(RequestSender::Gateway(gateway), 2).expect("the response is still cached");
     assert_eq!(answer.awaits, [(topic_shard, 1)]);
 }
 
@@ -160,7 +161,7 @@ fn superseded_connection_is_unbound_once() {
     let mut unbound = |epoch, gateway| {
         let (fencing_token, client_id) = (session(epoch), ByteString::from("a"));
         let bind = CrossShardOp::Bind { fencing_token, client_id, window: 4, gateway: Some(gateway) };
-        let (_, mut effects) = apply(&mut state, Some(Producer::Shard(ShardId(0))), Op::Peer(bind));
+        let (_, mut effects) = apply(&mut state, Some(RequestSender::Shard(ShardId(0))), Op::Peer(bind));
         effects.retain(|effect| matches!(effect, SideEffect::Unbound { .. }));
         effects
     };
@@ -182,7 +183,7 @@ fn retained_limits_account_for_replaced_messages() {
     let fits = |limits: Limits, earlier: &[Op], op: Op| {
         let mut state = home_shard(1);
         apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
-        request(&mut state, gateway, attach(OldConnection::Unknown));
+        request(&mut state, gateway, attach(TakeoverDeliveryState::Unknown));
         for op in earlier {
             assert_eq!(request(&mut state, gateway, op.clone()), ApplyResult::Accepted { matched: false });
         }

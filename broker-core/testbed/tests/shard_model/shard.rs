@@ -3,10 +3,10 @@
 use broker_core::codec::packet::{PublishProperties, QoS};
 use broker_core::ids::{NodeId, PacketId, SessionEpoch, SessionId, ShardId};
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection};
+use broker_core::internal::shard::entry::{AttachPrecondition, TakeoverDeliveryState};
 use broker_core::internal::shard::{
-    ApplyResult, AttachOp, CrossShardOp, FencingToken, GatewayId, Op, Producer, PublishOp, SequenceStamp,
-    ShardEntry, ShardState, SideEffect,
+    ApplyResult, AttachOp, CrossShardOp, FencingToken, GatewayId, Op, PublishOp, RequestSender,
+    SequenceStamp, ShardEntry, ShardState, SideEffect,
 };
 use broker_core::membership::ShardMap;
 use broker_core::time::WallTime;
@@ -35,7 +35,7 @@ pub(crate) fn gateway(node: u32, boot_epoch: u64, generation: u32) -> GatewayId 
 
 pub(crate) fn apply(
     state: &mut ShardState,
-    producer: Option<Producer>,
+    producer: Option<RequestSender>,
     op: Op,
 ) -> (ApplyResult, Vec<SideEffect>) {
     let stamp = producer.map(|producer| {
@@ -49,11 +49,11 @@ pub(crate) fn apply(
 }
 
 pub(crate) fn request(state: &mut ShardState, gateway: GatewayId, op: Op) -> ApplyResult {
-    apply(state, Some(Producer::Gateway(gateway)), op).0
+    apply(state, Some(RequestSender::Gateway(gateway)), op).0
 }
 
 pub(crate) fn apply_peer_op(state: &mut ShardState, op: CrossShardOp) {
-    assert_eq!(apply(state, Some(Producer::Shard(ShardId(0))), Op::Peer(op)).0, ApplyResult::Applied);
+    assert_eq!(apply(state, Some(RequestSender::Shard(ShardId(0))), Op::Peer(op)).0, ApplyResult::Applied);
 }
 
 pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Op {
@@ -74,7 +74,7 @@ pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'stat
     PublishOp { session: session(epoch), inbound, message: Rc::new(message) }
 }
 
-pub(crate) fn attach(old: OldConnection) -> Op {
+pub(crate) fn attach(old: TakeoverDeliveryState) -> Op {
     Op::Attach(Box::new(AttachOp {
         client_id: ByteString::from("a"),
         clean_start: false,
@@ -88,7 +88,7 @@ pub(crate) fn attach(old: OldConnection) -> Op {
 
 /// Connects the test's client, and returns its attachment.
 pub(crate) fn attached(state: &mut ShardState, gateway: GatewayId) -> FencingToken {
-    match request(state, gateway, attach(OldConnection::Unknown)) {
+    match request(state, gateway, attach(TakeoverDeliveryState::Unknown)) {
         ApplyResult::Attached { session, .. } => session,
         other => panic!("the attach was refused: {other:?}"),
     }

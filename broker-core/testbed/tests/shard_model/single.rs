@@ -4,8 +4,8 @@
 use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
 use broker_core::ids::{Lsn, PacketId, QueuePos, SessionEpoch, ShardId};
 use broker_core::internal::message::Message;
-use broker_core::internal::replication::local::{LocalGroup, decode};
-use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection, StoredWill};
+use broker_core::internal::replication::local::{StandaloneLog, decode};
+use broker_core::internal::shard::entry::{AttachPrecondition, StoredWill, TakeoverDeliveryState};
 use broker_core::internal::shard::{
     ApplyResult, AttachOp, DeliveryStep, DetachOp, FencingToken, Op, PublishOp, QueueLimits, ShardEntry,
     ShardSnapshotEncoder, ShardState, SideEffect,
@@ -192,11 +192,12 @@ fn op(state: &ShardState, action: &RandomAction, stale: bool) -> Option<Op> {
                 message: message(client, 0, QoS::AtLeastOnce, retain, 5, None),
             });
             let old = match (old, session_state) {
-                (0, Some(session_state)) => {
-                    OldConnection::Sent(session_state, vec![(ShardId(0), position(state, client, 2)?)])
-                }
-                (1, _) => OldConnection::Silent,
-                _ => OldConnection::Unknown,
+                (0, Some(session_state)) => TakeoverDeliveryState::Sent(
+                    session_state,
+                    vec![(ShardId(0), position(state, client, 2)?)],
+                ),
+                (1, _) => TakeoverDeliveryState::Silent,
+                _ => TakeoverDeliveryState::Unknown,
             };
             let client_id = ByteString::from_static(CLIENTS[client]);
             Op::Attach(Box::new(AttachOp {
@@ -296,7 +297,7 @@ fn message(
 }
 
 /// Round-trips an entry through its WAL encoding.
-fn wal_round_trip(group: &mut LocalGroup<()>, entry: &ShardEntry) -> ShardEntry {
+fn wal_round_trip(group: &mut StandaloneLog<()>, entry: &ShardEntry) -> ShardEntry {
     group.propose(entry.clone(), (), true);
     let write = group.take_write(Instant::ZERO).expect("a record");
     let read = decode(&write.records[0]).expect("the written record is readable");
@@ -331,7 +332,7 @@ proptest! {
 
     #[test]
     fn snapshot_at_any_entry_preserves_behavior_and_invariants((actions, snapshot_at) in run()) {
-        let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
+        let mut group = StandaloneLog::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         let (mut live, mut entries) = (ShardState::standalone(), Vec::new());
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;

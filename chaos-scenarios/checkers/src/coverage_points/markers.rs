@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 /// The broker architectures in which a coverage marker or a buggify point can be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MarkerScope {
+enum MarkerArchitectures {
     All,
     /// The architectures without Raft replication: a standalone node, or a federation of such nodes.
     Standalone,
@@ -19,16 +19,20 @@ enum MarkerScope {
     Routes,
 }
 
-impl MarkerScope {
+impl MarkerArchitectures {
     fn contains(self, architecture: Architecture) -> bool {
         match (self, architecture) {
-            (MarkerScope::All, _) => true,
-            (MarkerScope::Standalone, architecture) => !MarkerScope::Ownership.contains(architecture),
-            (MarkerScope::Ownership, architecture) => matches!(architecture, Architecture::Ownership { .. }),
-            (MarkerScope::Routes, Architecture::Federated(federation)) => {
+            (MarkerArchitectures::All, _) => true,
+            (MarkerArchitectures::Standalone, architecture) => {
+                !MarkerArchitectures::Ownership.contains(architecture)
+            }
+            (MarkerArchitectures::Ownership, architecture) => {
+                matches!(architecture, Architecture::Ownership { .. })
+            }
+            (MarkerArchitectures::Routes, Architecture::Federated(federation)) => {
                 federation.policy == RoutingPolicy::Routes
             }
-            (MarkerScope::Routes, _) => false,
+            (MarkerArchitectures::Routes, _) => false,
         }
     }
 }
@@ -65,7 +69,7 @@ impl CoverageSource {
         }
     }
 
-    fn scope(self) -> MarkerScope {
+    fn scope(self) -> MarkerArchitectures {
         match self {
             CoverageSource::Marker(
                 Marker::SnapshotStarted
@@ -100,18 +104,20 @@ impl CoverageSource {
                 BuggifyPoint::EarlySnapshot
                 | BuggifyPoint::SlowSnapshotEncoding
                 | BuggifyPoint::EarlyProgress,
-            ) => MarkerScope::All,
+            ) => MarkerArchitectures::All,
             CoverageSource::Marker(
                 Marker::MessageSegmentWriting
                 | Marker::MessagePageLoaded
                 | Marker::MessageSegmentDeleting
                 | Marker::MessageSegmentCompacting,
-            ) => MarkerScope::All,
-            CoverageSource::Marker(Marker::LazyCommit) => MarkerScope::Standalone,
-            CoverageSource::Marker(marker) if marker.name().starts_with("migration-") => MarkerScope::Routes,
-            CoverageSource::Buggify(BuggifyPoint::SmallMigrationChunks) => MarkerScope::Routes,
+            ) => MarkerArchitectures::All,
+            CoverageSource::Marker(Marker::LazyCommit) => MarkerArchitectures::Standalone,
+            CoverageSource::Marker(marker) if marker.name().starts_with("migration-") => {
+                MarkerArchitectures::Routes
+            }
+            CoverageSource::Buggify(BuggifyPoint::SmallMigrationChunks) => MarkerArchitectures::Routes,
             CoverageSource::Marker(_) | CoverageSource::Buggify(_) | CoverageSource::Variant(_) => {
-                MarkerScope::Ownership
+                MarkerArchitectures::Ownership
             }
         }
     }
@@ -149,8 +155,9 @@ pub fn reached(
     markers: &MarkerCounts,
 ) -> impl Iterator<Item = (&'static str, u32)> {
     // A backup uses the buggify point of migrations too, which does not count as a migration's coverage.
-    let migrates = MarkerScope::Routes.contains(architecture);
-    let points = ALL.iter().filter(move |(_, source)| migrates || source.scope() != MarkerScope::Routes);
+    let migrates = MarkerArchitectures::Routes.contains(architecture);
+    let points =
+        ALL.iter().filter(move |(_, source)| migrates || source.scope() != MarkerArchitectures::Routes);
     let counts = points.map(move |(name, source)| match *source {
         CoverageSource::Marker(marker) => (name.as_str(), markers.of_marker(marker)),
         CoverageSource::Buggify(point) => (name.as_str(), markers.of_buggify_point(point)),

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How certain it is that a message was in a queue, and needs a drop to explain its absence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum QueuedCertainty {
+enum EnqueueEvidence {
     /// The message is owed, or was in flight.
     Certain,
     /// The broker accepted the message, which cannot expire, for a session that had subscribed and lasts to the end.
@@ -25,7 +25,7 @@ enum QueuedCertainty {
 }
 
 /// A missing message, with the record after which it can have been dropped.
-type DropCandidate = (QueuedCertainty, RecordIndex, MessageId);
+type DropCandidate = (EnqueueEvidence, RecordIndex, MessageId);
 
 /// Adds the counted drops to `model.drops`, and updates `model.owed`.
 pub(super) fn attribute(model: &mut Model<'_>) {
@@ -67,7 +67,7 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
                     .is_some_and(|it| it.crosses(&model.published[&expected.tag], model.client_of(lifetime))))
     });
     let mut found: BTreeSet<DropCandidate> =
-        expected.map(|expected| (QueuedCertainty::Certain, expected.sent, expected.tag)).collect();
+        expected.map(|expected| (EnqueueEvidence::Certain, expected.sent, expected.tag)).collect();
     let delivered: BTreeSet<MessageId> = model.deliveries.iter().flatten().filter_map(|it| it.tag).collect();
     let published = model.published.values().filter(|it| it.refused.is_none()).map(|it| {
         let is_due_will = it.will_of.map(|conn| &model.conns[&conn]).is_some_and(|conn| {
@@ -94,7 +94,7 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
         sessions().flat_map(|it| it.2).filter_map(|it| Some(((it.tag?, it.retained), it))).collect();
     let in_flight = latest.iter().filter(|(_, delivery)| is_unacknowledged(model, delivery));
     found.extend(in_flight.map(|((tag, _), _)| {
-        (QueuedCertainty::Certain, messages.iter().find(|it| it.0 == *tag).map_or(0, |it| it.2), *tag)
+        (EnqueueEvidence::Certain, messages.iter().find(|it| it.0 == *tag).map_or(0, |it| it.2), *tag)
     }));
     for (lifetime, subs, _) in sessions() {
         for (tag, topic, sent, stored) in &messages {
@@ -108,7 +108,7 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
                         Some(sub.requested) < *stored && (!sub.is_shared() || sub.options.filter == name)
                     });
                 found.insert((
-                    if is_likely { QueuedCertainty::Likely } else { QueuedCertainty::Possible },
+                    if is_likely { EnqueueEvidence::Likely } else { EnqueueEvidence::Possible },
                     *sent,
                     *tag,
                 ));

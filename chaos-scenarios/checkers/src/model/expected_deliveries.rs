@@ -1,9 +1,9 @@
 //! The deliveries that the broker owes: each acknowledged message, to each session that was surely subscribed
-//! and is idle at the end of the run, or whose [`SettledQueue`] has been dropped by then.
+//! and is idle at the end of the run, or whose [`DrainedOrDroppedQueue`] has been dropped by then.
 
 use super::bridges::BridgeHistory;
 use super::publishes::Publication;
-use super::settled_queues::{self, SettledQueue};
+use super::settled_queues::{self, DrainedOrDroppedQueue};
 use super::subscriptions::SubscribedFilter;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::TopicName;
@@ -168,7 +168,7 @@ struct MatchingSubscriber<'m, 'a> {
     index: usize,
     sub: &'m SubscribedFilter<'a>,
     /// The queue of a durable session. `None` for a member that stays in its group until the end.
-    queue: Option<&'m SettledQueue>,
+    queue: Option<&'m DrainedOrDroppedQueue>,
     /// Whether the subscription may have had No Local at any time since its SUBACK.
     no_local: bool,
     /// Whether a connection of the session may have lacked read access to the topic, or set a Maximum Packet
@@ -182,7 +182,7 @@ struct MatchingSubscriber<'m, 'a> {
 /// The subscriptions that match `topic`, and whose messages cannot be queued at the end of the run.
 fn subscribed<'m, 'a>(
     model: &'m Model<'a>,
-    queues: &'m [Option<SettledQueue>],
+    queues: &'m [Option<DrainedOrDroppedQueue>],
     topic: &TopicName,
 ) -> Vec<MatchingSubscriber<'m, 'a>> {
     let restricts = |conn: &ConnId| {

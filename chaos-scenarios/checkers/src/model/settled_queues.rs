@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const RETIREMENT: Duration = Duration::from_secs(1);
 
 /// The queue of a session, which was either drained or dropped by the end of the run.
-pub(super) struct SettledQueue {
+pub(super) struct DrainedOrDroppedQueue {
     /// The session surely existed before this record, with the subscriptions of its lifetime.
     pub(super) exists_until: RecordIndex,
     /// The last lifetime that may continue the session, and so may receive its messages.
@@ -40,7 +40,7 @@ impl Model<'_> {
 
 /// The queue of each session lifetime. `None` if it may still hold messages at the end of the run, or if its
 /// drops may lack a record.
-pub(super) fn read(model: &Model<'_>) -> Vec<Option<SettledQueue>> {
+pub(super) fn read(model: &Model<'_>) -> Vec<Option<DrainedOrDroppedQueue>> {
     let mut ends: BTreeMap<&str, Vec<RecordIndex>> = BTreeMap::new();
     for (index, record) in model.history.records.iter().enumerate() {
         if let EventKind::Broker { event: Event::SessionEnded { client_id, .. }, .. } = &record.kind {
@@ -70,7 +70,7 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Option<SettledQueue>> {
         let ends = [lifetime.may_end, succeeded, reported_end(lifetime), unreported_expiry(model, lifetime)];
         let exists_until = ends.into_iter().flatten().min().unwrap_or(RecordIndex::MAX);
         (model.records_all_drops() && (last.at_rest || is_dropped))
-            .then_some(SettledQueue { exists_until, last_lifetime: last.no })
+            .then_some(DrainedOrDroppedQueue { exists_until, last_lifetime: last.no })
     };
     model.lifetimes.iter().map(queue).collect()
 }

@@ -8,7 +8,7 @@ use sim::scenario::{BrokerOption, FaultKind};
 use std::collections::BTreeMap;
 
 /// A run, with the coverage points that it reached.
-pub(super) struct RunCoverage<'a> {
+pub(super) struct RunEvidence<'a> {
     pub(super) model: &'a Model<'a>,
     coverage_points: &'a BTreeMap<&'static str, u32>,
     events: Vec<&'a Event>,
@@ -16,7 +16,7 @@ pub(super) struct RunCoverage<'a> {
     deliveries: Vec<(&'a Publication<'a>, &'a Conn<'a>)>,
 }
 
-impl<'a> RunCoverage<'a> {
+impl<'a> RunEvidence<'a> {
     pub(super) fn new(model: &'a Model<'a>, coverage_points: &'a BTreeMap<&'static str, u32>) -> Self {
         let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node);
         let cluster: Vec<NodeId> = nodes.filter(|node| model.scenario.site_of(*node) == 0).collect();
@@ -24,7 +24,7 @@ impl<'a> RunCoverage<'a> {
         let deliveries = model.deliveries.iter().flatten();
         let deliveries =
             deliveries.filter_map(|it| Some((model.published.get(&it.tag?)?, &model.conns[&it.conn])));
-        RunCoverage {
+        RunEvidence {
             model,
             coverage_points,
             events: events.map(|(.., event)| event).collect(),

@@ -1,6 +1,6 @@
 //! The classes of faults. A new kind of fault does not compile until it is listed here.
 
-use super::evidence::RunCoverage;
+use super::evidence::RunEvidence;
 use broker_core::event::Event;
 use sim::history::DownReason;
 use sim::scenario::FaultKind;
@@ -36,12 +36,12 @@ pub(super) const CLASSES: [&str; 13] = [
 ];
 
 /// The class of each fault that happened in the run.
-pub(super) fn effective(run: &RunCoverage<'_>) -> impl Iterator<Item = &'static str> {
+pub(super) fn effective(run: &RunEvidence<'_>) -> impl Iterator<Item = &'static str> {
     run.model.faults.windows.iter().filter_map(|window| class(run, window.kind))
 }
 
 /// The class of an injected fault. `None` if it needed a disk call that never came, or if it is no failure.
-fn class(run: &RunCoverage<'_>, kind: &FaultKind) -> Option<&'static str> {
+fn class(run: &RunEvidence<'_>, kind: &FaultKind) -> Option<&'static str> {
     use FaultKind as F;
     let went_down = |test: fn(&DownReason) -> bool| run.model.faults.downs.iter().any(|down| test(down.why));
     match kind {

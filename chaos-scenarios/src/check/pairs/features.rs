@@ -2,7 +2,7 @@
 //!
 //! A test compares the options with the configuration reference, so a new option needs a row.
 
-use super::evidence::RunCoverage;
+use super::evidence::RunEvidence;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use chaos_checkers::coverage_points::MIXED;
@@ -16,7 +16,7 @@ pub struct BrokerFeature {
     pub name: &'static str,
     /// The options that control the feature.
     pub options: &'static [&'static str],
-    pub(super) took_effect: fn(&RunCoverage<'_>) -> bool,
+    pub(super) took_effect: fn(&RunEvidence<'_>) -> bool,
 }
 
 impl BrokerFeature {
@@ -25,7 +25,7 @@ impl BrokerFeature {
     }
 }
 
-const fn row(name: &'static str, took_effect: fn(&RunCoverage<'_>) -> bool) -> BrokerFeature {
+const fn row(name: &'static str, took_effect: fn(&RunEvidence<'_>) -> bool) -> BrokerFeature {
     BrokerFeature { name, options: &[], took_effect }
 }
 

@@ -13,7 +13,7 @@ pub use features::{BrokerFeature, FEATURES};
 use super::first_site;
 use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
-use evidence::RunCoverage;
+use evidence::RunEvidence;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -38,7 +38,7 @@ pub(super) fn record(
     if !scenario.has_leaders() || !is_judged {
         return;
     }
-    let run = RunCoverage::new(model, coverage_points);
+    let run = RunEvidence::new(model, coverage_points);
     let features = FEATURES.iter().filter(|feature| (feature.took_effect)(&run));
     let names = features.map(|feature| feature.name).chain(faults::effective(&run));
     coverage.effects = names.map(|name| (name.to_owned(), 1)).collect();

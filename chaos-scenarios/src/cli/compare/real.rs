@@ -10,7 +10,7 @@ use crate::study::sweep::{SweepPlan, SweepPoint};
 use std::fs::File;
 use std::sync::{Mutex, OnceLock};
 
-pub(super) struct RealRuns {
+pub(super) struct RealNodeRunner {
     testbed: Mutex<RealTestbed>,
     measures_capacity: bool,
     /// The lock on the recipe of a running cluster.
@@ -19,7 +19,7 @@ pub(super) struct RealRuns {
     fatal: OnceLock<String>,
 }
 
-impl RealRuns {
+impl RealNodeRunner {
     /// Checks each task, which is a point and a seed, and installs the signal handlers. For a running cluster,
     /// also asks the user.
     pub(super) fn prepare(
@@ -46,7 +46,7 @@ impl RealRuns {
         } else {
             interrupt::install_handlers()?;
         }
-        Ok(RealRuns {
+        Ok(RealNodeRunner {
             testbed: Mutex::new(testbed),
             measures_capacity: args.capacity,
             lock,

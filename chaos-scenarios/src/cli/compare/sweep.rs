@@ -3,10 +3,10 @@
 use super::CompareArgs;
 use super::output::OutputOptions;
 #[cfg(not(madsim))]
-use super::real::RealRuns;
+use super::real::RealNodeRunner;
 use crate::cli::print::note;
 use crate::cli::{INTERRUPTED, VERSION, interrupt};
-use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, ScenarioFile, hash_file};
+use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, ScenarioFileHash, hash_file};
 use crate::run::campaign::result_file::Provenance;
 use crate::study::experiment::{Metric, RunSample, SiteTraffic};
 use crate::study::sweep::{Axis, RunSource, SweepPlan, SweepPoint, SweepResults, SweepRun};
@@ -73,7 +73,7 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     };
     #[cfg(not(madsim))]
     if let Some(on) = &args.on {
-        let real = RealRuns::prepare(on, args, &plan, &sweep.tasks)?;
+        let real = RealNodeRunner::prepare(on, args, &plan, &sweep.tasks)?;
         sweep.execute(RunSource::Simulated, jobs, &simulate)?;
         // Concurrent runs would disturb each other's latencies.
         let executed = sweep.execute(RunSource::Real, 1, &|point, seed| real.measure(point, seed));
@@ -148,7 +148,7 @@ fn manifest(args: &CompareArgs, plan: &SweepPlan) -> std::io::Result<CampaignMan
     ];
     manifest.options.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     let hash = inputs(args, plan).map(hash_file).collect::<Result<Vec<_>, _>>()?.join("+");
-    manifest.scenario_file = Some(ScenarioFile { path: args.files[0].display().to_string(), hash });
+    manifest.scenario_file = Some(ScenarioFileHash { path: args.files[0].display().to_string(), hash });
     Ok(manifest)
 }
 

@@ -6,7 +6,7 @@ use crate::cli::args::EngineArgs;
 use crate::cli::print::note;
 use crate::run::campaign::checkpoints::{CheckpointStore, PIECE_RUNS};
 use crate::run::campaign::manifest::{
-    CampaignManifest, CampaignPart, SEEDED_BUG_KEY, ScenarioFile, hash_file,
+    CampaignManifest, CampaignPart, SEEDED_BUG_KEY, ScenarioFileHash, hash_file,
 };
 use crate::run::campaign::result_file::Provenance;
 use crate::run::campaign::{PlannedRun, Summary};
@@ -119,7 +119,8 @@ fn manifest(args: &RunArgs, uses_seeds: bool) -> std::io::Result<CampaignManifes
     let mut manifest = CampaignManifest::of_this_build()?;
     manifest.options.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     if let Some(path) = file {
-        manifest.scenario_file = Some(ScenarioFile { hash: hash_file(Path::new(path))?, path: path.clone() });
+        manifest.scenario_file =
+            Some(ScenarioFileHash { hash: hash_file(Path::new(path))?, path: path.clone() });
     }
     #[cfg(not(madsim))]
     if *engine == Engine::Process {

@@ -6,8 +6,8 @@ use crate::cli::consent;
 use crate::cli::interrupt::{self, STOP_REQUESTED};
 use crate::cli::print::note;
 use crate::generate::families::ScenarioFamily;
-use crate::run::engines::torture::RunAttempt;
-use crate::run::engines::torture::attach::{AttachedCampaign, Cluster};
+use crate::run::engines::torture::JudgedRun;
+use crate::run::engines::torture::attach::{Cluster, LiveClusterCampaign};
 use crate::run::engines::torture::report::{BrokerUnderTest, ReportedRun};
 use std::io::{self, Write as _};
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(super) fn torture(
     if args.jobs.is_some_and(|jobs| jobs > 1) {
         return Err("a running cluster takes one run at a time; remove --jobs".to_owned());
     }
-    let mut campaign = AttachedCampaign::new(cluster, family, seeds)?;
+    let mut campaign = LiveClusterCampaign::new(cluster, family, seeds)?;
     let _lock = consent::reserve(file)?;
     let version =
         campaign.preflight(&STOP_REQUESTED).map_err(|error| format!("{error}\nNo fault was injected."))?;
@@ -42,7 +42,7 @@ pub(super) fn torture(
 }
 
 /// Runs every seed until the first error or signal. A seed that fails is repeated without its faults.
-fn run_all(campaign: &mut AttachedCampaign<'_>) -> (Vec<ReportedRun>, Vec<String>) {
+fn run_all(campaign: &mut LiveClusterCampaign<'_>) -> (Vec<ReportedRun>, Vec<String>) {
     let (mut runs, planned) = (Vec::new(), campaign.runs.clone());
     for (number, (family, seed)) in (1..).zip(&planned) {
         for with_faults in [true, false] {
@@ -67,7 +67,7 @@ fn run_all(campaign: &mut AttachedCampaign<'_>) -> (Vec<ReportedRun>, Vec<String
     (runs, Vec::new())
 }
 
-fn summary(attempt: &RunAttempt, skipped: usize) -> String {
+fn summary(attempt: &JudgedRun, skipped: usize) -> String {
     let trial = &attempt.trial;
     let mut parts = vec![format!("{} messages", trial.published)];
     parts.extend(trial.faults.iter().map(|(name, times)| format!("{times} {name}")));

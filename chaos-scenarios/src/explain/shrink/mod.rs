@@ -11,7 +11,7 @@ mod simplify;
 
 use crate::check::case::SimCase;
 use crate::check::trial::{self, FailureCause, TrialResult};
-use reductions::{ItemKind, compact, earlier, gaps, with_shards};
+use reductions::{RemovableItemKind, compact, earlier, gaps, with_shards};
 use sans_io_sim::search::{CaseReducer, ShrinkAttempt, ShrinkBudget};
 
 pub(crate) use reductions::with_nodes;
@@ -123,11 +123,11 @@ impl<'a> Shrinker<'a> {
     fn reduce(&mut self) {
         loop {
             let before = to_json(&self.reducer.case).len();
-            self.thin(ItemKind::Faults);
-            self.thin(ItemKind::Clients);
+            self.thin(RemovableItemKind::Faults);
+            self.thin(RemovableItemKind::Clients);
             self.fewer_nodes();
             self.script_workloads();
-            self.thin(ItemKind::Steps);
+            self.thin(RemovableItemKind::Steps);
             self.close_gaps();
             self.simplify();
             if to_json(&self.reducer.case).len() >= before || self.reducer.is_over() {
@@ -160,7 +160,7 @@ impl<'a> Shrinker<'a> {
 
     /// Removes as many scenario items of `kind`, such as clients or faults, as possible while the run still
     /// fails.
-    fn thin(&mut self, kind: ItemKind) {
+    fn thin(&mut self, kind: RemovableItemKind) {
         self.reducer.thin(|scenario| kind.count(scenario), |scenario, range| kind.without(scenario, range));
     }
 
@@ -258,7 +258,7 @@ impl RunSize {
     pub fn of(scenario: &Scenario, outcome: &RunOutcome) -> Self {
         RunSize {
             nodes: scenario.topology.nodes.len(),
-            clients: ItemKind::Clients.count(scenario),
+            clients: RemovableItemKind::Clients.count(scenario),
             faults: scenario.faults.len(),
             published: outcome.stats.published,
             simulated_ms: outcome.stats.simulated_ms,

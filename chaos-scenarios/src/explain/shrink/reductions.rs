@@ -11,19 +11,19 @@ const PAUSE_MS: u64 = 20;
 
 /// The kinds of removable items in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ItemKind {
+pub(super) enum RemovableItemKind {
     Faults,
     /// Clients that connect or have steps.
     Clients,
     Steps,
 }
 
-impl ItemKind {
+impl RemovableItemKind {
     pub(super) fn count(self, scenario: &Scenario) -> usize {
         match self {
-            ItemKind::Faults => scenario.faults.len(),
-            ItemKind::Clients => scenario.busy_clients().count(),
-            ItemKind::Steps => scenario.steps.len(),
+            RemovableItemKind::Faults => scenario.faults.len(),
+            RemovableItemKind::Clients => scenario.busy_clients().count(),
+            RemovableItemKind::Steps => scenario.steps.len(),
         }
     }
 
@@ -32,9 +32,9 @@ impl ItemKind {
         let mut reduced = scenario.clone();
         let range = range.start..range.end.min(self.count(scenario));
         match self {
-            ItemKind::Faults => drop(reduced.faults.drain(range)),
-            ItemKind::Steps => drop(reduced.steps.drain(range)),
-            ItemKind::Clients => {
+            RemovableItemKind::Faults => drop(reduced.faults.drain(range)),
+            RemovableItemKind::Steps => drop(reduced.steps.drain(range)),
+            RemovableItemKind::Clients => {
                 for number in scenario.busy_clients().skip(range.start).take(range.len()) {
                     deactivate_client(&mut reduced, number);
                 }

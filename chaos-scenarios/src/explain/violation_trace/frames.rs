@@ -3,7 +3,7 @@
 use super::faults;
 use super::recording::{TraceObservation, TraceRecording};
 use super::step::{
-    DisplaySeconds, LossKind, Relevance, RequestId, TraceStep, describe_request, describe_verdict, list,
+    DisplaySeconds, LossKind, RequestId, StepRelevance, TraceStep, describe_request, describe_verdict, list,
     published_by,
 };
 use super::subject::TraceSubject;
@@ -138,7 +138,7 @@ impl<'a> FrameTracer<'a> {
         frame: &FrameView,
         has_message: bool,
         is_followed: bool,
-    ) -> Option<Relevance> {
+    ) -> Option<StepRelevance> {
         let subject = self.subject;
         let is_own = |session: FencingToken| self.sessions.contains(&session.session_id);
         let is_to_gateway = frame.kind.contains("Push")
@@ -149,11 +149,19 @@ impl<'a> FrameTracer<'a> {
         let gateway = if is_to_gateway { to } else { from };
         if has_message {
             let is_for_subject = frame.session.map_or(subject.nodes.contains(&to), is_own);
-            return (!is_to_gateway || is_for_subject).then_some(Relevance::Own);
+            return (!is_to_gateway || is_for_subject).then_some(StepRelevance::Own);
         }
         if let Some(verdict) = &frame.verdict {
-            let role = if *verdict == ApplyResult::Applied { Relevance::Routine } else { Relevance::Context };
-            return is_followed.then_some(if subject.messages.is_empty() { role } else { Relevance::Detail });
+            let role = if *verdict == ApplyResult::Applied {
+                StepRelevance::Routine
+            } else {
+                StepRelevance::Context
+            };
+            return is_followed.then_some(if subject.messages.is_empty() {
+                role
+            } else {
+                StepRelevance::Detail
+            });
         }
         let names_client = frame.session.is_some_and(is_own)
             || frame.client_id.as_deref().is_some_and(|id| subject.clients.contains(id))
@@ -184,9 +192,9 @@ impl<'a> FrameTracer<'a> {
         let is_routine = subject.stream.is_none()
             && (frame.kind == "Push" || frame.op.as_ref().is_some_and(|op| op.progress().next().is_some()));
         (is_relevant && at >= subject.since).then_some(if is_routine {
-            Relevance::Routine
+            StepRelevance::Routine
         } else {
-            Relevance::Context
+            StepRelevance::Context
         })
     }
 

@@ -42,7 +42,7 @@ use sim::{BrokerFactory, RunOptions, RunOutcome};
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
-use step::{DisplaySeconds, Relevance, TraceStep};
+use step::{DisplaySeconds, StepRelevance, TraceStep};
 use subject::TraceSubject;
 
 /// Maximum number of steps that a report lists from the time at which the traced message or request appears.
@@ -145,9 +145,9 @@ impl ViolationTrace {
             let last = sightings.next();
             // If the message was last seen in a minor step, such as a disk write, also report its last major
             // step.
-            if last.is_some_and(|step| step.role == Relevance::Detail) {
+            if last.is_some_and(|step| step.role == StepRelevance::Detail) {
                 let earlier =
-                    sightings.find(|step| step.role == Relevance::Own).filter(|it| it.node.is_some());
+                    sightings.find(|step| step.role == StepRelevance::Own).filter(|it| it.node.is_some());
                 summary.extend(
                     earlier.map(|step| format!("the trace finds {} {}", message.tag, step.sentence())),
                 );
@@ -156,7 +156,7 @@ impl ViolationTrace {
                 .extend(last.map(|step| format!("the trace last finds {} {}", message.tag, step.sentence())));
         }
         summary.extend(unanswered);
-        let losses = steps.iter().filter(|step| step.loss.is_some() && step.role == Relevance::Own);
+        let losses = steps.iter().filter(|step| step.loss.is_some() && step.role == StepRelevance::Own);
         let losses: Vec<_> =
             losses.filter(|step| !summary.iter().any(|it| it.ends_with(&step.sentence()))).collect();
         summary.extend(ends(&losses, LOSSES_MAX).map(|step| format!("loss {}", step.sentence())));
@@ -170,15 +170,15 @@ impl ViolationTrace {
         };
         let later = |role| indexes(&|step| step.at >= subject.since && step.role == role);
         let last = |indexes: &[usize], count: usize| indexes[indexes.len().saturating_sub(count)..].to_vec();
-        let mut selected: Vec<usize> = ends(&later(Relevance::Own), STEPS_MAX).copied().collect();
-        let context = later(Relevance::Context);
+        let mut selected: Vec<usize> = ends(&later(StepRelevance::Own), STEPS_MAX).copied().collect();
+        let context = later(StepRelevance::Context);
         match subject.messages.is_empty() {
             true => selected.extend(last(&context, CONTEXT_STEPS_MAX.1)),
             false => selected.extend(ends(&context, CONTEXT_STEPS_MAX.0)),
         }
         // Omit the minor steps after the traced message was last seen: they belong to other messages.
         let end = steps.iter().rposition(|step| !step.messages.is_empty()).unwrap_or(0);
-        let details = later(Relevance::Detail).into_iter().filter(|index| *index <= end);
+        let details = later(StepRelevance::Detail).into_iter().filter(|index| *index <= end);
         selected.extend(details.take(STEPS_MAX.saturating_sub(selected.len())));
         selected.extend(last(&indexes(&|step| step.at < subject.since), EARLIER_STEPS_MAX));
         selected.sort_unstable();

@@ -5,7 +5,7 @@ use super::frames::FrameTracer;
 use super::recording::{TraceObservation, TraceRecording};
 use super::replicas::{ReplicaSample, ReplicaTracer};
 use super::step::{
-    DisplaySeconds, LossKind, Relevance, RequestId, TraceStep, describe_request, list, request_of,
+    DisplaySeconds, LossKind, RequestId, StepRelevance, TraceStep, describe_request, list, request_of,
 };
 use super::subject::TraceSubject;
 use super::writes;
@@ -77,7 +77,7 @@ impl MessagePath {
         let unanswered = frames.unanswered(model, *until).map(|(request, sent_at)| {
             let mut last = String::new();
             for step in steps.iter_mut().filter(|step| step.request == Some(request)) {
-                step.role = Relevance::Own;
+                step.role = StepRelevance::Own;
                 // A lost frame counts as a step, because it was seen when sent. A lost write does not.
                 if step.loss.is_none_or(|loss| loss == LossKind::Frame) {
                     last = format!(", and the trace last finds it {}", step.sentence());
@@ -91,12 +91,12 @@ impl MessagePath {
             )
         });
         let own = steps.iter().filter(|step| {
-            step.role == Relevance::Own || subject.messages.is_empty() && step.request.is_some()
+            step.role == StepRelevance::Own || subject.messages.is_empty() && step.request.is_some()
         });
         let shards: BTreeSet<ShardId> =
             own.filter_map(|step| step.shard).chain(subject.stream.map(|it| it.1)).collect_btree();
         steps.retain(|step| {
-            step.role != Relevance::Routine && step.shard.is_none_or(|shard| shards.contains(&shard))
+            step.role != StepRelevance::Routine && step.shard.is_none_or(|shard| shards.contains(&shard))
         });
 
         // Report the replicas' final state only for the messages that the subscriber has not received.
@@ -129,15 +129,17 @@ fn of_history(
             EventKind::Sent { packet: Packet::Publish(publish), .. } => publish
                 .tag()
                 .filter(|tag| subject.follows(*tag))
-                .map(|tag| seen(tag, step(None, Relevance::Own))),
+                .map(|tag| seen(tag, step(None, StepRelevance::Own))),
             EventKind::Received { conn, packet: Packet::Publish(publish), .. }
                 if subject.conns.contains(conn) =>
             {
                 let tag = publish.tag().filter(|tag| subject.follows(*tag))?;
                 received.insert(tag);
-                Some(seen(tag, step(None, Relevance::Own)))
+                Some(seen(tag, step(None, StepRelevance::Own)))
             }
-            EventKind::Received { .. } if answers.contains(&Some(index)) => Some(step(None, Relevance::Own)),
+            EventKind::Received { .. } if answers.contains(&Some(index)) => {
+                Some(step(None, StepRelevance::Own))
+            }
             EventKind::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } => {
                 let is_own = client_id.as_deref().is_none_or(|id| subject.receivers.contains(id));
                 // Every replica reports the same dropped message, so keep only the first report.
@@ -146,7 +148,7 @@ fn of_history(
                     .filter(|tag| is_own && drops.insert((*tag, client_id, reason)))?;
                 let client = client_id.as_ref().map(|id| format!(" for '{id}'")).unwrap_or_default();
                 let text = format!("node {node} drops {tag}{client} with the reason {}", reason.name());
-                Some(seen(tag, TraceStep::new(record.at, Some(*node), Relevance::Own, text)))
+                Some(seen(tag, TraceStep::new(record.at, Some(*node), StepRelevance::Own, text)))
             }
             EventKind::Broker {
                 node,
@@ -156,10 +158,10 @@ fn of_history(
                 Some(TraceStep::new(record.at, Some(*node), subject.session_role(), text))
             }
             EventKind::Broker { node, event: Event::Leading { shard, .. } } if record.at >= subject.since => {
-                Some(TraceStep { shard: Some(*shard), ..step(Some(*node), Relevance::Context) })
+                Some(TraceStep { shard: Some(*shard), ..step(Some(*node), StepRelevance::Context) })
             }
             EventKind::NodeDown { node, .. } if record.at >= subject.since => {
-                Some(step(Some(*node), Relevance::Own))
+                Some(step(Some(*node), StepRelevance::Own))
             }
             _ => None,
         }
@@ -180,7 +182,7 @@ fn of_probe(
     let seen = |payload: &[u8], text: &dyn Fn(MessageId) -> String| {
         subject
             .message(payload)
-            .map(|tag| TraceStep { messages: vec![tag], ..step(Relevance::Own, text(tag)) })
+            .map(|tag| TraceStep { messages: vec![tag], ..step(StepRelevance::Own, text(tag)) })
     };
     let is_own = |conn: &&ConnId| subject.conns.contains(conn);
     match probe {
@@ -190,7 +192,7 @@ fn of_probe(
         )),
         ProbeEvent::PublishAccepted { conn, payload } => {
             seen(payload, &|tag| format!("reads {tag} from connection {conn}"))
-                .map(|step| TraceStep { role: Relevance::Detail, ..step })
+                .map(|step| TraceStep { role: StepRelevance::Detail, ..step })
         }
         ProbeEvent::PublishRepeated { conn, id, payload } => seen(payload, &|tag| {
             format!("treats {tag} on connection {conn} as a retransmission of packet identifier {id}")
@@ -221,11 +223,11 @@ fn of_probe(
             let request = Some(request_of(*shard, entry).filter(|request| requests.contains(request))?);
             let text =
                 format!("cannot append an entry ({}) to the log", describe_request(&entry.op, request));
-            Some(TraceStep { request, ..step(Relevance::Context, text) })
+            Some(TraceStep { request, ..step(StepRelevance::Context, text) })
         }
         ProbeEvent::FrameRejected { from, frame, reason } if at >= subject.since => Some(TraceStep {
             loss: Some(LossKind::Frame),
-            ..step(Relevance::Own, format!("rejects {frame} from node {from}, because {reason}"))
+            ..step(StepRelevance::Own, format!("rejects {frame} from node {from}, because {reason}"))
         }),
         _ => None,
     }

@@ -4,7 +4,7 @@
 use super::faults;
 use super::recording::{StateItem, StateItemKind, TraceRecording};
 use super::step::{
-    DisplaySeconds, KEEPS, Relevance, TraceStep, describe_request, describe_verdict, nodes, published_by,
+    DisplaySeconds, KEEPS, StepRelevance, TraceStep, describe_request, describe_verdict, nodes, published_by,
     request_of,
 };
 use broker_core::event::Event;
@@ -101,11 +101,11 @@ impl<'a> ReplicaTracer<'a> {
             TraceStep { request, ..self.step(before, reading, text, ["adds", "removes"], is_shown) };
         if let Some(tag) = published {
             step.messages.push(tag);
-            step.role = Relevance::Own;
-        } else if step.role == Relevance::Detail {
+            step.role = StepRelevance::Own;
+        } else if step.role == StepRelevance::Detail {
             // Only a packet identifier has changed. That is routine in the publisher's later QoS 2 exchanges.
             let is_exchange = entry.op.publish().is_some() || matches!(entry.op, Op::Release { .. });
-            step.role = if is_exchange { Relevance::Routine } else { Relevance::Context };
+            step.role = if is_exchange { StepRelevance::Routine } else { StepRelevance::Context };
         }
         // Report an entry only once, although every replica applies it, and does so again after a restart.
         let nodes = self.applied_by.entry((step.text.clone(), step.changes.clone())).or_default();
@@ -140,7 +140,7 @@ impl<'a> ReplicaTracer<'a> {
         let subject = &self.recording.subject;
         let mut step = TraceStep {
             shard: Some(after.shard),
-            ..TraceStep::new(after.at, Some(after.node), Relevance::Routine, text)
+            ..TraceStep::new(after.at, Some(after.node), StepRelevance::Routine, text)
         };
         let missing = before.iter().filter(|old| after.facts.iter().all(|new| new.name != old.name));
         let missing = missing.map(|fact| (fact, format!("{} {}", verbs[1], fact.name)));
@@ -157,13 +157,13 @@ impl<'a> ReplicaTracer<'a> {
         });
         for (fact, change) in missing.chain(present) {
             step.role = step.role.min(match fact.kind {
-                StateItemKind::Message(_) => Relevance::Own,
+                StateItemKind::Message(_) => StepRelevance::Own,
                 StateItemKind::Session | StateItemKind::PacketId if subject.messages.is_empty() => {
-                    Relevance::Own
+                    StepRelevance::Own
                 }
-                StateItemKind::PacketId if after.at >= subject.since => Relevance::Detail,
+                StateItemKind::PacketId if after.at >= subject.since => StepRelevance::Detail,
                 StateItemKind::Session | StateItemKind::Routing | StateItemKind::PacketId => {
-                    Relevance::Context
+                    StepRelevance::Context
                 }
             });
             if let StateItemKind::Message(tag) = fact.kind {

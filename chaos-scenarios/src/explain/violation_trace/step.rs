@@ -19,7 +19,7 @@ const VERDICT_CHARS_MAX: usize = 40;
 
 /// How important a line of a violation's trace is for the report. The most important variant comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Relevance {
+pub(super) enum StepRelevance {
     /// An event of the traced message, session or request itself.
     Own,
     /// A background event of the sessions, nodes or shards involved.
@@ -45,7 +45,7 @@ pub(super) struct TraceStep {
     pub(super) at: Instant,
     /// The node at which the step happened. `None` if it happened at a client.
     pub(super) node: Option<NodeId>,
-    pub(super) role: Relevance,
+    pub(super) role: StepRelevance,
     pub(super) loss: Option<LossKind>,
     /// The description of the step for the report, in the present tense.
     pub(super) text: String,
@@ -60,7 +60,7 @@ pub(super) struct TraceStep {
 }
 
 impl TraceStep {
-    pub(super) fn new(at: Instant, node: Option<NodeId>, role: Relevance, text: String) -> Self {
+    pub(super) fn new(at: Instant, node: Option<NodeId>, role: StepRelevance, text: String) -> Self {
         TraceStep {
             at,
             node,

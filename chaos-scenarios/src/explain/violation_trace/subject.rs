@@ -1,6 +1,6 @@
 //! Reads from a violation which messages, clients and nodes to trace through the broker.
 
-use super::step::{Relevance, list};
+use super::step::{StepRelevance, list};
 use broker_core::TopicName;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
@@ -122,8 +122,8 @@ impl TraceSubject {
 
     /// How important a session's events are in the report: central if the violation is about the session,
     /// background if it is about a message.
-    pub(super) fn session_role(&self) -> Relevance {
-        if self.messages.is_empty() { Relevance::Own } else { Relevance::Context }
+    pub(super) fn session_role(&self) -> StepRelevance {
+        if self.messages.is_empty() { StepRelevance::Own } else { StepRelevance::Context }
     }
 
     pub(super) fn has_clean_session(&self, node: NodeId) -> bool {

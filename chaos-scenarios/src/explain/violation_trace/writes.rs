@@ -4,7 +4,7 @@
 use super::faults;
 use super::recording::TraceRecording;
 use super::step::{
-    DisplaySeconds, LossKind, Relevance, RequestId, TraceStep, describe_request, published_by, request_of,
+    DisplaySeconds, LossKind, RequestId, StepRelevance, TraceStep, describe_request, published_by, request_of,
 };
 use broker_core::event::Event;
 use broker_core::ids::{Lsn, NodeId, ShardId, Term};
@@ -96,9 +96,9 @@ pub(super) fn steps(
             });
             let text = format!("node {node} writes {entry} as WAL record {lsn}, {sync}");
             let roles = if message.is_some() {
-                [Relevance::Detail, Relevance::Own]
+                [StepRelevance::Detail, StepRelevance::Own]
             } else {
-                [Relevance::Routine, Relevance::Context]
+                [StepRelevance::Routine, StepRelevance::Context]
             };
             let step = TraceStep { request, ..TraceStep::new(event.at, Some(node), roles[0], text) };
             let template = TraceStep { role: roles[1], loss: Some(LossKind::Write), ..step.clone() };

@@ -124,14 +124,14 @@ impl CheckpointStore<'_> {
     /// Writes a checkpoint atomically, so that neither a kill nor a power loss leaves half a file.
     fn save(&self, path: &Path, tasks: &[PlannedRun], summary: &Summary) -> io::Result<()> {
         #[derive(Serialize)]
-        struct Body<'a> {
+        struct CheckpointBody<'a> {
             summary: &'a Summary,
         }
         let origin = CheckpointOrigin { manifest: self.manifest.clone(), runs: self.hash_runs(tasks) };
         // As for any other file, the umask decides who may read it.
         let permissions = Permissions::from_mode(0o666);
         let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(self.directory)?;
-        file.write_all(result_file::render(&Body { summary }, &origin)?.as_bytes())?;
+        file.write_all(result_file::render(&CheckpointBody { summary }, &origin)?.as_bytes())?;
         file.as_file().sync_all()?;
         file.persist(path)?;
         Ok(())

@@ -28,7 +28,7 @@ pub(crate) struct CampaignManifest {
     /// The options of `chaos run` that affect the results, by long name. A flag has an empty value.
     pub options: BTreeMap<String, String>,
     /// The scenario file, if the campaign runs one.
-    pub scenario_file: Option<ScenarioFile>,
+    pub scenario_file: Option<ScenarioFileHash>,
     /// The files and `--vary` options of `chaos compare`. Empty for `chaos run`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sweep: Vec<String>,
@@ -36,7 +36,7 @@ pub(crate) struct CampaignManifest {
 
 /// A scenario file. Only its content is compared, because the path may differ between machines.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ScenarioFile {
+pub(crate) struct ScenarioFileHash {
     /// The path on the command line.
     pub path: String,
     /// The hash of the content.

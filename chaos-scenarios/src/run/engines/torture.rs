@@ -20,7 +20,7 @@ use crate::explain::report::FailureReport;
 use crate::generate::families::{self, ScenarioFamily};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use features::Feature;
+use features::OptionalFeature;
 use host::BrokerHost;
 use namespace::{DEFAULT_PREFIX, Namespace};
 use portable::FaultCapabilities;
@@ -86,7 +86,7 @@ pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
 
 /// A run and its result.
 #[derive(Debug)]
-pub struct RunAttempt {
+pub struct JudgedRun {
     /// The scenario that was run.
     pub scenario: Scenario,
     /// The history that the clients observed.
@@ -95,11 +95,11 @@ pub struct RunAttempt {
     pub trial: TrialResult,
 }
 
-impl RunAttempt {
+impl JudgedRun {
     /// Explains the most severe violation, if there is one.
     pub(crate) fn account(&self) -> Option<String> {
         let trial = TrialResult { crash: None, ..self.trial.clone() };
-        let RunAttempt { scenario, outcome, .. } = self;
+        let JudgedRun { scenario, outcome, .. } = self;
         let report =
             FailureReport { scenario, outcome, trial: &trial, reduced: None, replay: "", commit: None };
         trial.finding().map(|_| report.account())
@@ -116,12 +116,12 @@ pub fn torture(
     family: &ScenarioFamily,
     seed: u64,
     faults: bool,
-) -> Result<RunAttempt, String> {
+) -> Result<JudgedRun, String> {
     let mut scenario = portable::scenario(recipe, CAPABILITIES, family, seed)?;
     scenario.faults.retain(|_| faults);
     let (mut outcome, _) = run(recipe, &mut scenario, None)?;
     let trial = portable::judge(recipe, family, &scenario, &mut outcome);
-    Ok(RunAttempt { scenario, outcome, trial })
+    Ok(JudgedRun { scenario, outcome, trial })
 }
 
 impl Recipe {
@@ -177,7 +177,7 @@ fn perform(
     if let Some(measurement) = measurement {
         run_context.measure(measurement.environment, EmulationSettings::default());
     }
-    if recipe.missing_features().any(|feature| feature == Feature::AnyLogin) {
+    if recipe.missing_features().any(|feature| feature == OptionalFeature::AnyLogin) {
         run_context.rewrite_packets(Box::new(features::anonymous));
     }
     let folder = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;

@@ -2,7 +2,7 @@
 
 use super::{BASELINE, ComparisonCell, ComparisonRow, NodeSelection};
 use crate::study::experiment::{
-    EstimatedRow, FaultClass, Metric, MetricDescription, Table, Variant, estimates,
+    ComparedArchitecture, EstimatedRow, FaultClass, Metric, MetricDescription, Table, estimates,
 };
 use quorate_common::noun::counted;
 
@@ -167,13 +167,13 @@ pub(crate) fn tabulated_settings() -> Vec<ComparisonCell> {
     let cases = QUESTIONS.iter().flat_map(|(cases, _)| cases());
     let mut settings: Vec<ComparisonCell> = cases
         .flat_map(|(_, case)| {
-            Variant::all().map(move |variant| ComparisonCell { architecture: variant.0, ..case })
+            ComparedArchitecture::all().map(move |variant| ComparisonCell { architecture: variant.0, ..case })
         })
         .collect();
     // Keep `bridged` only in the three-site setting with the nearest node: its clients cannot choose a
     // cluster, and the columns for cluster size count nodes, not sites.
     settings.retain(|setting| {
-        Variant(setting.architecture) != Variant::BRIDGED
+        ComparedArchitecture(setting.architecture) != ComparedArchitecture::BRIDGED
             || (setting.nodes, setting.choice) == (3, NodeSelection::Nearest)
     });
     settings.sort_unstable();
@@ -183,7 +183,7 @@ pub(crate) fn tabulated_settings() -> Vec<ComparisonCell> {
 
 /// All tables that `rows` can fill.
 pub fn tables(rows: &[EstimatedRow<ComparisonRow>]) -> Vec<Table> {
-    let find = |variant: Variant, case: &ComparisonCell| {
+    let find = |variant: ComparedArchitecture, case: &ComparisonCell| {
         let found =
             rows.iter().find(|one| one.row.setting == ComparisonCell { architecture: variant.0, ..*case })?;
         Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })

@@ -2,7 +2,7 @@
 
 use super::scenario::{self, END_MS, PublisherWorkload};
 use super::{BASELINE, ComparisonCell};
-use crate::study::experiment::{CpuCosts, FaultClass, Variant, percent, round};
+use crate::study::experiment::{ComparedArchitecture, CpuCosts, FaultClass, percent, round};
 use broker_core::ids::NodeId;
 use serde_json::{Value, json};
 use sim::RunOptions;
@@ -17,7 +17,7 @@ const SALVAGE: FaultKind =
 /// Returns the totals as a row of the report's data. The seed selects the salvaged disk, so only about a
 /// third of the `seeds` count: those that select the survivor's.
 pub(crate) fn measure(costs_us: CpuCosts, seeds: u64, done: &mut dyn FnMut()) -> Result<Value, String> {
-    let architecture = Variant::named(ARCHITECTURE)?.0;
+    let architecture = ComparedArchitecture::named(ARCHITECTURE)?.0;
     let setting = ComparisonCell { architecture, fault: FaultClass::TwoNodesLost, ..BASELINE };
     let (mut runs, mut lost, mut recovered) = (0_u64, 0, 0);
     for seed in 0..seeds {

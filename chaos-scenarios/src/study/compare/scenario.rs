@@ -2,7 +2,7 @@
 
 use super::{ComparisonCell, NodeSelection};
 use crate::study::experiment::{
-    CpuCosts, Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant, periodic, qos,
+    ComparedArchitecture, CpuCosts, Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS, periodic, qos,
 };
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, Disconnect, QoS, Version};
@@ -43,7 +43,12 @@ pub(super) fn build(
     work: PublisherWorkload,
 ) -> (Experiment, Vec<[ClientIndex; 2]>) {
     let at = Instant::from_millis;
-    let layout = NodeLayout::new(Variant(setting.architecture), setting.nodes, setting.delay_ms, costs_us);
+    let layout = NodeLayout::new(
+        ComparedArchitecture(setting.architecture),
+        setting.nodes,
+        setting.delay_ms,
+        costs_us,
+    );
     let mut experiment = Experiment::new(&layout, seed, END_MS, KEEP_ALIVE_S);
     let mut pairs = Vec::new();
     for pair in 0..PAIRS {

@@ -1,7 +1,9 @@
 //! The questions that a user has about a deployment.
 
 use super::{ComparisonResults, ResultRow};
-use crate::study::experiment::{EstimatedRow, Metric, MetricDescription, Table, Variant, estimates};
+use crate::study::experiment::{
+    ComparedArchitecture, EstimatedRow, Metric, MetricDescription, Table, estimates,
+};
 
 const QUESTIONS: [MetricDescription; 12] = [
     (
@@ -81,7 +83,7 @@ fn tables(rows: &[&EstimatedRow<ResultRow>]) -> Vec<Table> {
             cases.push((case.clone(), case));
         }
     }
-    let find = |variant: Variant, case: &String| {
+    let find = |variant: ComparedArchitecture, case: &String| {
         let found =
             rows.iter().find(|one| one.row.architecture == variant.name() && one.row.case() == *case)?;
         if found.runs == 0 {

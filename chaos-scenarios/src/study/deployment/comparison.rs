@@ -3,7 +3,9 @@
 
 use super::verdict::{CandidateDesign, SearchBudget, verdict};
 use super::{Deployment, DeploymentCase, ResultRow, simulate};
-use crate::study::experiment::{CpuCosts, EstimatedRow, FaultClass, Variant, calibrated_costs, json_lines};
+use crate::study::experiment::{
+    ComparedArchitecture, CpuCosts, EstimatedRow, FaultClass, calibrated_costs, json_lines,
+};
 use serde::{Deserialize, Serialize};
 
 /// The default number of seeds, for deployments whose runs need at most `SMALL_RUN_BYTES`. Others get one.
@@ -16,7 +18,7 @@ pub struct ComparisonOptions {
     /// The deployments.
     pub deployments: Vec<Deployment>,
     /// The architecture variants to compare. If empty, all that apply.
-    pub variants: Vec<Variant>,
+    pub variants: Vec<ComparedArchitecture>,
     /// The seed of the first run.
     pub first_seed: u64,
     /// The number of runs of each variant. The default depends on the size of the deployments.
@@ -61,16 +63,18 @@ impl ComparisonOptions {
         let costs_us = self.costs_us.unwrap_or_else(calibrated_costs);
         let (mut cases, mut first_rows) = (Vec::new(), Vec::new());
         for deployment in &self.deployments {
-            if self.variants.contains(&Variant::BRIDGED) && !deployment.can_be_bridged() {
+            if self.variants.contains(&ComparedArchitecture::BRIDGED) && !deployment.can_be_bridged() {
                 return Err(format!(
                     "{}: `bridged` needs 2 to 33 sites; change nodes",
                     deployment.name.escape_debug()
                 ));
             }
-            let applies = |variant: &Variant| {
-                *variant != Variant::BRIDGED || deployment.can_be_bridged() && deployment.has_separate_sites()
+            let applies = |variant: &ComparedArchitecture| {
+                *variant != ComparedArchitecture::BRIDGED
+                    || deployment.can_be_bridged() && deployment.has_separate_sites()
             };
-            let defaults = Variant::all().filter(|variant| self.variants.is_empty() && applies(variant));
+            let defaults =
+                ComparedArchitecture::all().filter(|variant| self.variants.is_empty() && applies(variant));
             first_rows.push(cases.len());
             cases.extend(
                 self.variants

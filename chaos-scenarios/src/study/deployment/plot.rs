@@ -3,7 +3,7 @@
 use super::{ComparisonResults, ResultRow};
 use crate::study::experiment::page::short;
 use crate::study::experiment::plot::{AxisScale, Plot, PlotCurve, PlotPanel};
-use crate::study::experiment::{EstimatedRow, Metric, Variant, estimates};
+use crate::study::experiment::{ComparedArchitecture, EstimatedRow, Metric, estimates};
 use std::collections::BTreeSet;
 
 const PANELS: [(Metric, &str, AxisScale); 4] = [
@@ -43,7 +43,7 @@ fn draw(rows: &[&EstimatedRow<ResultRow>]) -> Result<String, String> {
             let (name, totals) = (one.row.architecture.clone(), estimates(&[one.row.figures.sample()]));
             let known = if one.runs == 0 { &totals } else { &one.estimates };
             let Some(estimate) = known.get(&metric) else { continue };
-            let colour = Variant::named(&name).map_or("gray", Variant::colour);
+            let colour = ComparedArchitecture::named(&name).map_or("gray", ComparedArchitecture::colour);
             let panel =
                 panel.get_or_insert_with(|| PlotPanel::new(String::new(), label.to_owned(), metric, scale));
             panel.add(PlotCurve { name, colour, is_dashed: false }, one.row.clients as f64, *estimate);

@@ -1,7 +1,7 @@
 use super::{
     ComparisonOptions, ComparisonResults, Deployment, DeploymentCase, ResultRow, simulate, simulate_once,
 };
-use crate::study::experiment::{Metric, Variant, calibrated_costs};
+use crate::study::experiment::{ComparedArchitecture, Metric, calibrated_costs};
 use std::collections::BTreeMap;
 
 const SMALL: &str = r#"
@@ -155,7 +155,7 @@ fn means(text: &str, name: &str) -> BTreeMap<Metric, f64> {
     let deployment = Deployment::parse(text).expect("the file is valid");
     let case = DeploymentCase::new(
         &deployment,
-        Variant::named(name).expect("the name is known"),
+        ComparedArchitecture::named(name).expect("the name is known"),
         calibrated_costs(),
     );
     let row = simulate(&[case], 0, 1, 1, &mut || {}).expect("the run ends").remove(0);
@@ -209,7 +209,7 @@ fn a_site_that_is_cut_off_keeps_working_only_with_its_own_cluster() {
 fn a_deployment_that_exceeds_the_memory_is_refused_with_its_cause() {
     let estimate = |text: &str| {
         let deployment = Deployment::parse(text).expect("the file is valid");
-        DeploymentCase::new(&deployment, Variant(0), calibrated_costs()).run_bytes(1e9)
+        DeploymentCase::new(&deployment, ComparedArchitecture(0), calibrated_costs()).run_bytes(1e9)
     };
     let large = SMALL.replace("count = 30", "count = 5000").replace("count = 2\n", "count = 5000\n");
     assert!(estimate(&large.replace("floor/#", "floor/+/{n}")).is_ok());
@@ -236,7 +236,7 @@ fn result_files_are_compatible_with_the_released_rows() {
     let deployments = vec![Deployment::parse(&with("targets.failures = []")).expect("the file is valid")];
     let request = ComparisonOptions {
         deployments,
-        variants: vec![Variant(0)],
+        variants: vec![ComparedArchitecture(0)],
         jobs: 1,
         ..ComparisonOptions::default()
     };

@@ -1,9 +1,9 @@
 //! Simulates how uneven clients and topics limit the capacity of a cluster.
 
-use super::pairs::{CalibrationResults, LoadSkew, PairWorkload};
+use super::pairs::{CalibrationResults, LoadSkew, PubSubPairWorkload};
 use crate::study::experiment::{EstimatedRow, run_seeds};
 use serde_json::{Value, json};
-use sim::measure::PerOperation;
+use sim::measure::PerCpuOperation;
 
 const ARCHITECTURES: [&str; 3] = ["routes", "single-log", "ownership"];
 /// More nodes than a shard has replicas, so that a hot shard leaves some of them out.
@@ -13,7 +13,7 @@ const SKEWS: [(&str, LoadSkew); 3] =
 
 pub(super) fn measure(
     real: &CalibrationResults,
-    costs_us: PerOperation,
+    costs_us: PerCpuOperation,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
@@ -23,7 +23,7 @@ pub(super) fn measure(
         ARCHITECTURES.map(|architecture| SKEWS.map(|(name, skew)| (architecture, name, skew))).concat();
     let run = |(architecture, _, skew): &(&str, &str, LoadSkew), seed| {
         let architecture = (*architecture).to_owned();
-        let pairs = PairWorkload { architecture, nodes: NODES, skew: *skew, ..capacity.pairs.clone() };
+        let pairs = PubSubPairWorkload { architecture, nodes: NODES, skew: *skew, ..capacity.pairs.clone() };
         Ok(pairs.simulate(&real.host, costs_us, seed)?.0)
     };
     let samples = run_seeds(&cases, 0..seeds, jobs, run, done)?;

@@ -3,14 +3,14 @@
 //! The simulator counts the operations per message of each workload, and the real nodes give the CPU time per
 //! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
 
-use super::pairs::{CalibrationCase, CalibrationResults, PairWorkload, PublishPacing};
+use super::pairs::{CalibrationCase, CalibrationResults, PubSubPairWorkload, PublishPacing};
 use crate::study::experiment::{CpuCosts, run_seeds, significant};
 use quorate_common::table::{Column, Table};
 use serde::Serialize;
-use sim::measure::PerOperation;
+use sim::measure::PerCpuOperation;
 
 /// The CPU costs from which the iterative fit starts, in microseconds.
-const INITIAL_COSTS: PerOperation = PerOperation {
+const INITIAL_COSTS: PerCpuOperation = PerCpuOperation {
     turns: 30.0,
     socket_calls: 10.0,
     packets: 0.5,
@@ -27,10 +27,10 @@ const SOLVER_SWEEPS: usize = 20_000;
 #[derive(Serialize)]
 pub(super) struct CpuModelResidual {
     #[serde(flatten)]
-    pairs: PairWorkload,
+    pairs: PubSubPairWorkload,
     real_us: f64,
     model_us: f64,
-    operations: PerOperation,
+    operations: PerCpuOperation,
 }
 
 /// Returns the costs in microseconds, and how well they fit.
@@ -90,8 +90,8 @@ fn median_us(case: &CalibrationCase) -> f64 {
     times_us[(times_us.len() - 1) / 2].midpoint(times_us[times_us.len() / 2])
 }
 
-fn rounded(values: [f64; PerOperation::KINDS]) -> PerOperation {
-    PerOperation::from_array(values.map(|value| significant(value, 3)))
+fn rounded(values: [f64; PerCpuOperation::KINDS]) -> PerCpuOperation {
+    PerCpuOperation::from_array(values.map(|value| significant(value, 3)))
 }
 
 /// Minimizes the sum of `(row · x - 1)²` for `x ≥ 0`, by coordinate descent.

@@ -5,12 +5,12 @@
 
 use crate::study::deployment::{Deployment, DeploymentCase, jobs_that_fit};
 use crate::study::experiment::{
-    EstimatedRow, Experiment, IndexedHistory, Metric, Percentiles, RunSample, RunTally, Variant, percent,
-    run_seeds, significant,
+    ComparedArchitecture, EstimatedRow, Experiment, IndexedHistory, Metric, Percentiles, RunSample, RunTally,
+    percent, run_seeds, significant,
 };
 use broker_core::time::{Duration, Instant};
 use serde_json::{Value, json};
-use sim::measure::{PerOperation, SecurityCosts};
+use sim::measure::{PerCpuOperation, SecurityCosts};
 
 /// The candidates, as architecture and size.
 const CANDIDATES: [(&str, u32); 4] = [("ownership", 5), ("ownership", 3), ("routes", 5), ("centralized", 1)];
@@ -21,7 +21,7 @@ const LATE: Duration = Duration::from_secs(1);
 
 pub(super) fn measure(
     campus: &Deployment,
-    (costs_us, security): (PerOperation, SecurityCosts),
+    (costs_us, security): (PerCpuOperation, SecurityCosts),
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
@@ -31,7 +31,9 @@ pub(super) fn measure(
         model.nodes = nodes;
         model
     });
-    let case = |(model, (name, _))| Ok(DeploymentCase::new(model, Variant::named(name)?, costs_us.into()));
+    let case = |(model, (name, _))| {
+        Ok(DeploymentCase::new(model, ComparedArchitecture::named(name)?, costs_us.into()))
+    };
     let cases: Vec<_> = sized.iter().zip(CANDIDATES).map(case).collect::<Result<_, String>>()?;
     let run = |case: &DeploymentCase<'_>, seed| simulate(case.experiment(seed), security);
     let samples = run_seeds(&cases, 0..seeds, jobs_that_fit(&cases, jobs)?, run, done)?;

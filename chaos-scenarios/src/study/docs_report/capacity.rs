@@ -1,9 +1,9 @@
 //! Predicts the capacity of each architecture, its latency up to saturation, and the error against real nodes.
 
-use super::pairs::{CalibrationResults, PairWorkload, PublishPacing};
+use super::pairs::{CalibrationResults, PubSubPairWorkload, PublishPacing};
 use crate::study::experiment::{EstimatedRow, Metric, RunSample, run_seeds};
 use serde::Serialize;
-use sim::measure::PerOperation;
+use sim::measure::PerCpuOperation;
 
 const ARCHITECTURES: [&str; 5] = ["flooding", "routes", "tree", "single-log", "ownership"];
 const SIZES: [u32; 4] = [3, 6, 9, 15];
@@ -28,7 +28,7 @@ enum CapacitySource {
 pub(super) struct CapacityPoint {
     source: CapacitySource,
     #[serde(flatten)]
-    pairs: PairWorkload,
+    pairs: PubSubPairWorkload,
     /// The deviation of the predicted capacity from the measured one.
     #[serde(skip_serializing_if = "Option::is_none")]
     error_percent: Option<f64>,
@@ -36,7 +36,7 @@ pub(super) struct CapacityPoint {
 
 pub(super) fn measure(
     real: &CalibrationResults,
-    costs_us: PerOperation,
+    costs_us: PerCpuOperation,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
@@ -45,8 +45,8 @@ pub(super) fn measure(
         EstimatedRow::new(CapacityPoint { source, pairs, error_percent: None }, &samples)
     };
     let capacity = |point: &EstimatedRow<CapacityPoint>| point.estimates[&Metric::DeliveredPerS].mean;
-    let mut simulate = |source, cases: Vec<PairWorkload>| {
-        let run = |pairs: &PairWorkload, seed| Ok(pairs.simulate(&real.host, costs_us, seed)?.0);
+    let mut simulate = |source, cases: Vec<PubSubPairWorkload>| {
+        let run = |pairs: &PubSubPairWorkload, seed| Ok(pairs.simulate(&real.host, costs_us, seed)?.0);
         let samples = run_seeds(&cases, 0..seeds, jobs, run, done)?;
         Ok::<Vec<_>, String>(
             cases.into_iter().zip(samples).map(|(pairs, samples)| point(source, pairs, samples)).collect(),
@@ -58,7 +58,7 @@ pub(super) fn measure(
         measured.push(point(CapacitySource::Real, case.pairs.clone(), samples.collect()));
     }
     let clusters = SIZES.into_iter().flat_map(|nodes| ARCHITECTURES.map(|name| (name, nodes)));
-    let workload = |(name, nodes): (&str, u32)| PairWorkload {
+    let workload = |(name, nodes): (&str, u32)| PubSubPairWorkload {
         architecture: name.to_owned(),
         nodes,
         ..measured[0].row.pairs.clone()
@@ -71,12 +71,12 @@ pub(super) fn measure(
     for model in &mut predicted {
         let real = measured.iter().find(|real| real.row.pairs == model.row.pairs);
         model.row.error_percent = real.map(|real| (capacity(model) * 100.0 / capacity(real)).round() - 100.0);
-        let PairWorkload { architecture, nodes, .. } = &model.row.pairs;
+        let PubSubPairWorkload { architecture, nodes, .. } = &model.row.pairs;
         if !CURVE_SIZES.contains(nodes) || !CURVE_ARCHITECTURES.contains(&architecture.as_str()) {
             continue;
         }
         let speeds = LOADS_PERCENT.map(|percent| PublishPacing::Rate(capacity(model) as u32 * percent / 100));
-        loads.extend(speeds.map(|speed| PairWorkload { speed, ..model.row.pairs.clone() }));
+        loads.extend(speeds.map(|speed| PubSubPairWorkload { speed, ..model.row.pairs.clone() }));
     }
     Ok(measured.into_iter().chain(predicted).chain(simulate(CapacitySource::Curve, loads)?).collect())
 }

@@ -2,7 +2,7 @@
 
 use super::data::{StudyData, estimate, format_number};
 use crate::study::experiment::page::short;
-use crate::study::experiment::{Estimate, Variant};
+use crate::study::experiment::{ComparedArchitecture, Estimate};
 use quorate_common::chart::{self, Axis, DisplayMedium, Point, Series, SeriesShape};
 use serde::Deserialize;
 use serde_json::Value;
@@ -57,7 +57,7 @@ struct CurveStyle {
 }
 
 /// The data of one series in one panel.
-struct Values<'a> {
+struct SeriesValues<'a> {
     label: &'a str,
     colour: &'static str,
     /// Whether real nodes were measured. A bar is then drawn as an outline.
@@ -95,7 +95,7 @@ impl ReportFigure {
         Ok(chart::svg(&drawn, "", DisplayMedium::Slide))
     }
 
-    fn values(&self, panel: &FigurePanel, data: &StudyData) -> Result<Vec<Values<'_>>, String> {
+    fn values(&self, panel: &FigurePanel, data: &StudyData) -> Result<Vec<SeriesValues<'_>>, String> {
         let point = |row: &&Value| {
             let x = self.curves.as_ref().map(|style| estimate(row, &style.x)).transpose()?;
             Ok((x.map_or(0.0, |x| x.mean), estimate(row, &panel.metric)?))
@@ -104,7 +104,7 @@ impl ReportFigure {
             let query = format!("{} {words}", panel.query);
             let rows = if self.curves.is_some() { data.rows(&query)? } else { vec![data.row(&query)?] };
             let points = rows.iter().map(point).collect::<Result<_, String>>()?;
-            Ok(Values {
+            Ok(SeriesValues {
                 label,
                 colour: colour(rows[0], index),
                 is_measured: rows[0]["source"] == "real",
@@ -125,7 +125,7 @@ impl ReportFigure {
 }
 
 impl FigurePanel {
-    fn curves(&self, values: &[Values<'_>], y: Axis, style: &CurveStyle) -> chart::Panel {
+    fn curves(&self, values: &[SeriesValues<'_>], y: Axis, style: &CurveStyle) -> chart::Panel {
         let scaled = |value: f64| if style.logarithmic { value.log10() } else { value };
         let point = |(number, &(x, value)): (usize, &(f64, Estimate))| Point {
             interval: Some((scaled(value.low()), scaled(value.high()))),
@@ -150,7 +150,7 @@ impl FigurePanel {
     }
 
     /// All panels have the same bars, so only the first `has_labels`.
-    fn bars(&self, values: &[Values<'_>], x: Axis, has_labels: bool) -> chart::Panel {
+    fn bars(&self, values: &[SeriesValues<'_>], x: Axis, has_labels: bool) -> chart::Panel {
         let rows = || values.iter().zip(0..).map(|(bar, row)| (-f64::from(row), bar));
         let ticks = rows().filter(|_| has_labels).map(|(y, bar)| (y, bar.label.to_owned())).collect();
         let y = Axis { label: String::new(), min: 0.5 - values.len() as f64, max: 0.5, ticks };
@@ -181,7 +181,8 @@ fn colour(row: &Value, index: usize) -> &'static str {
     const OTHERS: [&str; 3] = ["#0a6bc4", "#d97706", "#2f9e6e"];
     const EXTENSIONS: [&str; 2] = ["#c0262d", "#0e9aa7"];
     match row["architecture"].as_str() {
-        Some(name) => Variant::named(name).map_or(EXTENSIONS[index % EXTENSIONS.len()], Variant::colour),
+        Some(name) => ComparedArchitecture::named(name)
+            .map_or(EXTENSIONS[index % EXTENSIONS.len()], ComparedArchitecture::colour),
         None => OTHERS[index % OTHERS.len()],
     }
 }

@@ -4,13 +4,13 @@
 //! period, and the CPU time of the load generator. It omits the few devices that are powered off.
 
 use super::pairs::HostLatencies;
-use crate::study::experiment::{Experiment, NodeLayout, READY_MS, Variant, significant};
+use crate::study::experiment::{ComparedArchitecture, Experiment, NodeLayout, READY_MS, significant};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sim::history::{ClientIndex, EventKind, Packet, QoS, Record, Version};
-use sim::measure::{PerOperation, SecurityCosts};
+use sim::measure::{PerCpuOperation, SecurityCosts};
 use sim::scenario::{
     Action, Backoff, ClientSpec, FailoverPolicy, FaultKind, PhaseDurations, PublishSpec, WillSpec,
 };
@@ -63,7 +63,7 @@ impl LabMeasurements {
     pub(super) fn compare(
         &self,
         host: &HostLatencies,
-        costs: (PerOperation, SecurityCosts),
+        costs: (PerCpuOperation, SecurityCosts),
     ) -> Result<Vec<Value>, String> {
         if self.devices == 0 || [self.interval_ms, self.steady.length_ms, self.steady.cpu_ms].contains(&0) {
             return Err("real-lab.json is incomplete; run ci/study".to_owned());
@@ -107,11 +107,12 @@ impl LabMeasurements {
     fn build(
         &self,
         host: &HostLatencies,
-        (costs_us, security): (PerOperation, SecurityCosts),
+        (costs_us, security): (PerCpuOperation, SecurityCosts),
         kill_ms: u64,
     ) -> Result<(Experiment, Vec<ClientIndex>), String> {
         let end_ms = kill_ms + self.failover.simulated_ms();
-        let layout = NodeLayout::new(Variant::named("ownership")?, NODES, 0, host.costs(costs_us));
+        let layout =
+            NodeLayout::new(ComparedArchitecture::named("ownership")?, NODES, 0, host.costs(costs_us));
         let mut experiment = Experiment::new(&layout, 0, end_ms, 0);
         experiment.environment.security = Some(security);
         experiment.scenario.phases = PhaseDurations { safety_ms: end_ms, liveness_ms: 0, until_led: false };

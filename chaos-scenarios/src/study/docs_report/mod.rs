@@ -22,7 +22,7 @@ use crate::study::compare;
 use crate::study::deployment::{ComparisonOptions, Deployment};
 use crate::study::experiment::{CpuCosts, json_lines, read_costs};
 use data::{EXPERIMENTS, REPORT, read_json, write};
-use sim::measure::{PerOperation, SecurityCosts};
+use sim::measure::{PerCpuOperation, SecurityCosts};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -218,11 +218,11 @@ impl StudyRunner<'_> {
         read_json::<pairs::CalibrationResults>(&data::path(self.root, "real-nodes"))?.validated()
     }
 
-    fn costs_us(&self) -> Result<PerOperation, String> {
+    fn costs_us(&self) -> Result<PerCpuOperation, String> {
         Ok(read_costs(&self.root.join(COSTS))?.cpu_us)
     }
 
-    fn secured_costs(&self) -> Result<(PerOperation, SecurityCosts), String> {
+    fn secured_costs(&self) -> Result<(PerCpuOperation, SecurityCosts), String> {
         Ok((self.costs_us()?, security::costs(&self.real_nodes()?.security)?))
     }
 

@@ -2,13 +2,13 @@
 //! subscriber, with QoS 1, on nodes under CPU quotas.
 
 use crate::study::experiment::{
-    CpuCosts, Experiment, Metric, NodeLayout, Percentiles, READY_MS, RunSample, Variant, percent,
+    ComparedArchitecture, CpuCosts, Experiment, Metric, NodeLayout, Percentiles, READY_MS, RunSample, percent,
 };
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
 use serde::{Deserialize, Serialize};
 use sim::history::{QoS, Version};
-use sim::measure::{CpuModel, PerOperation};
+use sim::measure::{CpuModel, PerCpuOperation};
 use sim::scenario::{Action, ClientSpec, PhaseDurations, PublishSpec};
 
 /// Publishers start, the measurement starts, and the measurement ends.
@@ -40,7 +40,7 @@ pub(super) struct HostLatencies {
 #[derive(Deserialize)]
 pub(super) struct CalibrationCase {
     #[serde(flatten)]
-    pub(super) pairs: PairWorkload,
+    pub(super) pairs: PubSubPairWorkload,
     pub(super) is_validation: bool,
     pub(super) per_second: Vec<f64>,
     /// The CPU usage of all nodes together.
@@ -48,7 +48,7 @@ pub(super) struct CalibrationCase {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct PairWorkload {
+pub(super) struct PubSubPairWorkload {
     pub(super) architecture: String,
     pub(super) nodes: u32,
     pub(super) pairs_per_node: u32,
@@ -80,7 +80,7 @@ pub(super) enum LoadSkew {
 
 impl HostLatencies {
     /// The CPU costs together with this host's disk and loopback network.
-    pub(super) fn costs(&self, cpu_us: PerOperation) -> CpuCosts {
+    pub(super) fn costs(&self, cpu_us: PerCpuOperation) -> CpuCosts {
         CpuCosts { cpu_us, sync_us: Some(self.sync_us), network_us: Some(self.network_us) }
     }
 }
@@ -95,7 +95,7 @@ impl CalibrationResults {
                 && case.per_second.iter().chain(&case.cpu_percent).all(|value| *value > 0.0)
         };
         let calibrated = self.cases.iter().filter(|case| !case.is_validation).count();
-        let is_complete = (PerOperation::KINDS..self.cases.len()).contains(&calibrated)
+        let is_complete = (PerCpuOperation::KINDS..self.cases.len()).contains(&calibrated)
             && self.cases.iter().all(is_valid)
             && self.host.sync_us.is_sorted()
             && !self.host.quota_us.contains(&0);
@@ -105,14 +105,14 @@ impl CalibrationResults {
     }
 }
 
-impl PairWorkload {
+impl PubSubPairWorkload {
     /// Returns the rates and the latency, and the operations of all nodes per delivery.
     pub(super) fn simulate(
         &self,
         host: &HostLatencies,
-        costs_us: PerOperation,
+        costs_us: PerCpuOperation,
         seed: u64,
-    ) -> Result<(RunSample, PerOperation), String> {
+    ) -> Result<(RunSample, PerCpuOperation), String> {
         let observation = self.build(host, costs_us, seed)?.run()?;
         let window = Instant::from_millis(FROM_MS)..Instant::from_millis(END_MS);
         let (mut offered, mut latencies_us) = (0, Vec::new());
@@ -134,16 +134,29 @@ impl PairWorkload {
             sample.extend([(Metric::P50Ms, latency.p50), (Metric::P99Ms, latency.p99)]);
         }
         let busiest_us = observation.operations.iter().map(|node| node.cost_us(costs_us)).fold(0.0, f64::max);
-        let total = observation.operations.into_iter().fold(PerOperation::default(), |sum, node| sum + node);
+        let total =
+            observation.operations.into_iter().fold(PerCpuOperation::default(), |sum, node| sum + node);
         let share = percent(busiest_us as u64, total.cost_us(costs_us) as u64);
         sample.extend(Metric::BusiestSharePercent.with(share));
-        Ok((sample, PerOperation::from_array(total.to_array().map(|count| count / delivered.max(1) as f64))))
+        Ok((
+            sample,
+            PerCpuOperation::from_array(total.to_array().map(|count| count / delivered.max(1) as f64)),
+        ))
     }
 
-    fn build(&self, host: &HostLatencies, costs_us: PerOperation, seed: u64) -> Result<Experiment, String> {
+    fn build(
+        &self,
+        host: &HostLatencies,
+        costs_us: PerCpuOperation,
+        seed: u64,
+    ) -> Result<Experiment, String> {
         let at = Instant::from_millis;
-        let layout =
-            NodeLayout::new(Variant::named(&self.architecture)?, self.nodes, 0, host.costs(costs_us));
+        let layout = NodeLayout::new(
+            ComparedArchitecture::named(&self.architecture)?,
+            self.nodes,
+            0,
+            host.costs(costs_us),
+        );
         let mut experiment = Experiment::new(&layout, seed, END_MS, 0);
         let quota = Some(host.quota_us.map(Duration::from_micros).into());
         experiment.environment.cpu =
@@ -198,14 +211,16 @@ impl PairWorkload {
 
 #[cfg(test)]
 mod tests {
-    use super::{HostLatencies, LoadSkew, Metric, PairWorkload, PerOperation, PublishPacing, RunSample};
+    use super::{
+        HostLatencies, LoadSkew, Metric, PerCpuOperation, PubSubPairWorkload, PublishPacing, RunSample,
+    };
 
     const HOST: HostLatencies =
         HostLatencies { sync_us: [200, 400], network_us: 30, quota_us: [2_000, 20_000] };
 
     /// Only packets cost time. A QoS 1 message takes four, so the quota allows 500 messages a second.
     fn one_node(speed: PublishPacing) -> RunSample {
-        let pairs = PairWorkload {
+        let pairs = PubSubPairWorkload {
             architecture: "centralized".to_owned(),
             nodes: 1,
             pairs_per_node: 20,
@@ -214,7 +229,7 @@ mod tests {
             skew: LoadSkew::Even,
         };
         pairs
-            .simulate(&HOST, PerOperation { packets: 50.0, ..PerOperation::default() }, 0)
+            .simulate(&HOST, PerCpuOperation { packets: 50.0, ..PerCpuOperation::default() }, 0)
             .expect("the run ends")
             .0
     }
@@ -229,7 +244,7 @@ mod tests {
     fn queues_count_for_durable_sessions_and_forwards_for_federated_nodes() {
         let counts = |architecture: &str, is_durable| {
             let (architecture, speed) = (architecture.to_owned(), PublishPacing::Rate(12));
-            let pairs = PairWorkload {
+            let pairs = PubSubPairWorkload {
                 architecture,
                 nodes: 3,
                 pairs_per_node: 4,
@@ -237,7 +252,7 @@ mod tests {
                 speed,
                 skew: LoadSkew::Even,
             };
-            let (_, counts) = pairs.simulate(&HOST, PerOperation::default(), 0).expect("the run ends");
+            let (_, counts) = pairs.simulate(&HOST, PerCpuOperation::default(), 0).expect("the run ends");
             [counts.queues, counts.forwards].map(f64::round)
         };
         assert_eq!(counts("ownership", false), [0.0, 0.0]);

@@ -109,14 +109,16 @@ impl IndexedHistory {
 
 #[cfg(test)]
 mod tests {
-    use crate::study::experiment::{Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant};
-    use sim::measure::PerOperation;
+    use crate::study::experiment::{
+        ComparedArchitecture, Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS,
+    };
+    use sim::measure::PerCpuOperation;
 
     /// Only packets cost time. A QoS 1 message takes four, so the quota allows 1,000 messages a second.
     #[test]
     fn capacity_ignores_distances_and_faults() {
-        let costs = PerOperation { packets: 25.0, ..PerOperation::default() }.into();
-        let layout = NodeLayout::new(Variant::named("centralized").unwrap(), 3, 500, costs);
+        let costs = PerCpuOperation { packets: 25.0, ..PerCpuOperation::default() }.into();
+        let layout = NodeLayout::new(ComparedArchitecture::named("centralized").unwrap(), 3, 500, costs);
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 9_000, 0);
         experiment.inject(FaultClass::NodeLost, &FaultTarget::first(&layout), READY_MS, READY_MS + 9_000);
         let capacity = experiment.saturated().unwrap().run().unwrap().capacity_per_s().unwrap();

@@ -2,7 +2,7 @@
 
 use crate::input_file;
 use serde::{Deserialize, Serialize};
-use sim::measure::PerOperation;
+use sim::measure::PerCpuOperation;
 use sim::scenario::{RandomRange, Topology};
 use std::path::Path;
 
@@ -16,7 +16,7 @@ const UNLIMITED_BYTES_PER_MS: u64 = 1 << 30;
 #[serde(deny_unknown_fields)]
 pub struct CpuCosts {
     /// The CPU time of each operation.
-    pub cpu_us: PerOperation,
+    pub cpu_us: PerCpuOperation,
     /// The shortest and the longest sync. `None` keeps the simulator's SSD.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sync_us: Option<[u64; 2]>,
@@ -37,8 +37,8 @@ pub(crate) fn read_costs(path: &Path) -> Result<CpuCosts, String> {
     CpuCosts::parse(&text).map_err(|error| format!("{shown}: {error}; `chaos fit` writes a file of costs"))
 }
 
-impl From<PerOperation> for CpuCosts {
-    fn from(cpu_us: PerOperation) -> Self {
+impl From<PerCpuOperation> for CpuCosts {
+    fn from(cpu_us: PerCpuOperation) -> Self {
         CpuCosts { cpu_us, ..CpuCosts::default() }
     }
 }
@@ -47,7 +47,7 @@ impl CpuCosts {
     /// The same host, with `factor` times the CPU costs.
     pub(crate) fn scaled(self, factor: f64) -> Self {
         CpuCosts {
-            cpu_us: PerOperation::from_array(self.cpu_us.to_array().map(|cost| cost * factor)),
+            cpu_us: PerCpuOperation::from_array(self.cpu_us.to_array().map(|cost| cost * factor)),
             ..self
         }
     }

@@ -20,14 +20,14 @@ const LIVENESS_MS: u64 = 300_000;
 /// A compared option: one of the architectures, or `bridged`, which is an `ownership` cluster at each site
 /// with bridges to the first site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Variant(pub(crate) usize);
+pub struct ComparedArchitecture(pub(crate) usize);
 
-impl Variant {
-    pub(crate) const BRIDGED: Variant = Variant(architectures::ALL.len());
+impl ComparedArchitecture {
+    pub(crate) const BRIDGED: ComparedArchitecture = ComparedArchitecture(architectures::ALL.len());
 
     /// The architectures in the order of [`architectures::ALL`], then `bridged`, then the registered ones.
-    pub(crate) fn all() -> impl Iterator<Item = Variant> + Clone {
-        (0..=architectures::all().len()).map(Variant)
+    pub(crate) fn all() -> impl Iterator<Item = ComparedArchitecture> + Clone {
+        (0..=architectures::all().len()).map(ComparedArchitecture)
     }
 
     /// The variant with this name.
@@ -35,19 +35,19 @@ impl Variant {
     /// # Errors
     /// If the name is unknown.
     pub(crate) fn named(name: &str) -> Result<Self, String> {
-        Variant::all()
+        ComparedArchitecture::all()
             .find(|variant| variant.name() == name)
             .ok_or_else(|| format!("there is no architecture '{name}'"))
     }
 
     /// The name on the command line and in results.
     pub(crate) fn name(self) -> &'static str {
-        let index = self.0 - usize::from(self > Variant::BRIDGED);
-        if self == Variant::BRIDGED { "bridged" } else { architectures::all()[index].name }
+        let index = self.0 - usize::from(self > ComparedArchitecture::BRIDGED);
+        if self == ComparedArchitecture::BRIDGED { "bridged" } else { architectures::all()[index].name }
     }
 
     pub(crate) fn architecture(self) -> &'static Architecture {
-        let name = if self == Variant::BRIDGED { "ownership" } else { self.name() };
+        let name = if self == ComparedArchitecture::BRIDGED { "ownership" } else { self.name() };
         architectures::find(name).expect("the architecture exists")
     }
 
@@ -61,9 +61,8 @@ impl Variant {
             "single-log" => "#7a4510",
             "tree" => "#9b59c9",
             "bridged" => "#d6457a",
-            _ if self > Variant::BRIDGED => {
-                ["#c0262d", "#3f3d99", "#6b7a00", "#0e9aa7"][(self.0 - Variant::BRIDGED.0 - 1) % 4]
-            }
+            _ if self > ComparedArchitecture::BRIDGED => ["#c0262d", "#3f3d99", "#6b7a00", "#0e9aa7"]
+                [(self.0 - ComparedArchitecture::BRIDGED.0 - 1) % 4],
             _ => "#7a828c",
         }
     }
@@ -72,7 +71,7 @@ impl Variant {
 /// The nodes of a run and their sites.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeLayout {
-    pub(crate) variant: Variant,
+    pub(crate) variant: ComparedArchitecture,
     pub(crate) architecture: scenario::Architecture,
     pub(crate) is_bridged: bool,
     /// The size of each cluster. A single cluster is spread over the sites.
@@ -92,8 +91,13 @@ impl NodeLayout {
     }
 
     /// A layout with one node at each site, or with three for the `bridged` variant.
-    pub(crate) fn new(variant: Variant, sites: u32, site_latency_ms: u64, costs_us: CpuCosts) -> Self {
-        let is_bridged = variant == Variant::BRIDGED;
+    pub(crate) fn new(
+        variant: ComparedArchitecture,
+        sites: u32,
+        site_latency_ms: u64,
+        costs_us: CpuCosts,
+    ) -> Self {
+        let is_bridged = variant == ComparedArchitecture::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
         NodeLayout {
             variant,
@@ -185,7 +189,7 @@ impl Experiment {
     pub(crate) fn of_scenario(scenario: Scenario, site_latency_ms: u64, costs: CpuCosts) -> Self {
         let (end_ms, nodes) = (scenario.phases.safety_ms, &scenario.topology.nodes);
         let mut experiment =
-            Experiment::new(&NodeLayout::new(Variant(0), 1, 0, costs), scenario.seed, end_ms, 0);
+            Experiment::new(&NodeLayout::new(ComparedArchitecture(0), 1, 0, costs), scenario.seed, end_ms, 0);
         let site = |client: &ClientSpec| nodes.iter().position(|it| it.node == client.nodes[0]).unwrap_or(0);
         experiment.environment.wan.node_sites = (0..nodes.len()).collect();
         experiment.environment.wan.client_sites = scenario.clients.iter().map(site).collect();

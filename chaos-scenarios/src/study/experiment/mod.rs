@@ -26,7 +26,7 @@ pub(crate) use estimate::{Estimate, MetricEstimates, estimates, round, significa
 pub use estimate::{EstimatedRow, Percentiles};
 pub use fault::FaultClass;
 pub(crate) use fault::FaultTarget;
-pub use layout::Variant;
+pub use layout::ComparedArchitecture;
 pub(crate) use layout::{Experiment, NodeLayout, READY_MS, periodic, qos};
 pub(crate) use metric::{Metric, RunSample, percent};
 pub(crate) use observation::IndexedHistory;

@@ -5,7 +5,7 @@ use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
 use sim::history::{ClientIndex, ClosedBy, EventKind, MessageId, Packet, QoS};
-use sim::measure::{LinkBytes, Measurements, PerOperation, Reading};
+use sim::measure::{LinkBytes, Measurements, PerCpuOperation, SentReading};
 use sim::{RunOptions, RunOutcome, RunStats};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,7 +67,7 @@ pub(crate) struct IndexedHistory {
     /// Each stop of a node, in order.
     pub(crate) stops: Vec<(Instant, NodeId)>,
     pub(crate) stats: RunStats,
-    pub(crate) operations: Vec<PerOperation>,
+    pub(crate) operations: Vec<PerCpuOperation>,
     /// The traffic from each site to each other site.
     pub(super) link_bytes: BTreeMap<(usize, usize), LinkBytes>,
     measured: Range<Instant>,
@@ -146,7 +146,7 @@ impl Experiment {
 }
 
 impl IndexedHistory {
-    fn on_reading(&mut self, Reading { client, number, at, qos, is_online }: Reading) {
+    fn on_reading(&mut self, SentReading { client, number, at, qos, is_online }: SentReading) {
         let Some(number) = number else {
             let is_online = is_online && at >= self.measured.start;
             self.overflowed[usize::from(qos != QoS::AtMostOnce)] += u64::from(is_online);

@@ -1,7 +1,7 @@
 //! Formats tables as text, as Markdown, and as a page for a browser.
 
 use super::estimate::{Estimate, round, significant};
-use super::layout::Variant;
+use super::layout::ComparedArchitecture;
 use super::table::Table;
 use quorate_common::chart::Axis;
 use quorate_common::svg::escape;
@@ -73,7 +73,7 @@ fn section(text: &mut String, Table { question, about, unit, ceiling, cases, row
         for (name, cells) in rows {
             let _ = write!(text, "<tr><th scope=\"row\">{}</th><td><div>", escape(name));
             if let Some(estimate) = cells[index] {
-                let colour = Variant::named(name).map_or("gray", Variant::colour);
+                let colour = ComparedArchitecture::named(name).map_or("gray", ComparedArchitecture::colour);
                 let _ = write!(
                     text,
                     "<i style=\"background:{colour};width:{:.1}%\"></i>",

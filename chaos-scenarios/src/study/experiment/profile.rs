@@ -80,7 +80,7 @@ impl Experiment {
 mod tests {
     use super::{ClientProfile, Experiment};
     use crate::study::experiment::{
-        CpuCosts, FaultClass, FaultTarget, NodeLayout, READY_MS, Variant, periodic,
+        ComparedArchitecture, CpuCosts, FaultClass, FaultTarget, NodeLayout, READY_MS, periodic,
     };
     use broker_core::time::Instant;
     use sim::history::{QoS, Version};
@@ -90,8 +90,12 @@ mod tests {
     /// connection, and whether a node has acknowledged all its readings.
     fn failover(profile: ClientProfile) -> (u64, bool) {
         let at = |ms: u64| Instant::from_millis(READY_MS + ms);
-        let layout =
-            NodeLayout::new(Variant::named("flooding").expect("it exists"), 2, 0, CpuCosts::default());
+        let layout = NodeLayout::new(
+            ComparedArchitecture::named("flooding").expect("it exists"),
+            2,
+            0,
+            CpuCosts::default(),
+        );
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 35_000, 0);
         let topic = Some("lab/t".to_owned());
         let spec = ClientSpec {

@@ -1,7 +1,7 @@
 //! One metric for each architecture and case.
 
 use super::estimate::{Estimate, MetricEstimates};
-use super::layout::Variant;
+use super::layout::ComparedArchitecture;
 use super::metric::Metric;
 
 /// One question, with a figure for each architecture and case.
@@ -39,18 +39,20 @@ impl Table {
     pub(crate) fn new<C>(
         (metric, question, about): MetricDescription,
         cases: &[(String, C)],
-        estimates: impl Fn(Variant, &C) -> Option<MetricEstimates>,
+        estimates: impl Fn(ComparedArchitecture, &C) -> Option<MetricEstimates>,
     ) -> Option<Self> {
         let cell = |variant, case| estimates(variant, case)?.remove(&metric);
         let cases: Vec<_> = cases
             .iter()
-            .filter(|(_, case)| Variant::all().any(|variant| cell(variant, case).is_some()))
+            .filter(|(_, case)| ComparedArchitecture::all().any(|variant| cell(variant, case).is_some()))
             .collect();
-        let row = |variant: Variant| {
+        let row = |variant: ComparedArchitecture| {
             (variant.name(), cases.iter().map(|(_, case)| cell(variant, case)).collect::<Vec<_>>())
         };
-        let rows: Vec<_> =
-            Variant::all().map(row).filter(|(_, cells)| cells.iter().any(Option::is_some)).collect();
+        let rows: Vec<_> = ComparedArchitecture::all()
+            .map(row)
+            .filter(|(_, cells)| cells.iter().any(Option::is_some))
+            .collect();
         let cases = cases.iter().map(|(name, _)| name.clone()).collect();
         (!rows.is_empty()).then_some(Table {
             question,

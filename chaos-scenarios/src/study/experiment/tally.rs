@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 
 /// The subscribers of one filter.
-struct Group {
+struct FilterSubscribers {
     is_shared: bool,
     members: BTreeMap<ClientIndex, QoS>,
 }
@@ -67,7 +67,8 @@ impl RunTally {
         let (mut groups, mut index) = (BTreeMap::new(), SubscriptionTrie::new());
         for (client, log) in (0..).map(ClientIndex).zip(&observation.clients) {
             for (text, (filter, qos)) in &log.filters {
-                let new = || Group { is_shared: filter.share().is_some(), members: BTreeMap::new() };
+                let new =
+                    || FilterSubscribers { is_shared: filter.share().is_some(), members: BTreeMap::new() };
                 groups.entry(text.as_str()).or_insert_with(new).members.insert(client, *qos);
                 index.insert(filter, text.as_str(), ());
             }
@@ -149,7 +150,7 @@ impl RunTally {
 
 impl TallyBuilder<'_> {
     /// `groups` has the subscribers of each of the publisher's topics.
-    fn count_publisher(&mut self, publisher: usize, groups: &[Vec<&Group>]) {
+    fn count_publisher(&mut self, publisher: usize, groups: &[Vec<&FilterSubscribers>]) {
         let log = &self.clients[publisher];
         // For each subscriber and topic, the earliest arrival of a later message.
         let mut later: BTreeMap<(ClientIndex, usize), Instant> = BTreeMap::new();
@@ -191,14 +192,14 @@ impl TallyBuilder<'_> {
     }
 
     /// A shared subscription counts once.
-    fn arrived_in_time(&self, message: &Message, topic: &TopicName, groups: &[&Group]) -> u64 {
+    fn arrived_in_time(&self, message: &Message, topic: &TopicName, groups: &[&FilterSubscribers]) -> u64 {
         let window = self.experiment.start_ms..self.experiment.end_ms;
         let timely = || {
             by_client(message)
                 .filter(|copies| window.contains(&copies[0].at.as_millis()))
                 .map(|it| it[0].client)
         };
-        let surplus = |group: &&Group| {
+        let surplus = |group: &&FilterSubscribers| {
             let members = timely().filter(|client| group.members.contains_key(client));
             members.filter(|client| self.copies_allowed(*client, topic) == 1).skip(1).count()
         };
@@ -224,7 +225,13 @@ impl TallyBuilder<'_> {
         }
     }
 
-    fn count_group(&mut self, group: &Group, topic: &TopicName, message: &Message, produced: Instant) {
+    fn count_group(
+        &mut self,
+        group: &FilterSubscribers,
+        topic: &TopicName,
+        message: &Message,
+        produced: Instant,
+    ) {
         let mut has_reached_group = false;
         if group.is_shared {
             let receivers = by_client(message)

@@ -5,7 +5,7 @@ use super::point::{SweepPoint, is_site};
 use super::results::SweepResults;
 use super::settings::has_key;
 use crate::input_file;
-use crate::study::experiment::{CpuCosts, Variant};
+use crate::study::experiment::{ComparedArchitecture, CpuCosts};
 use quorate_common::toml_depth;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -36,9 +36,10 @@ impl SweepPlan {
         }
         for Axis { key, .. } in axes {
             if !plan.points.iter().any(|point| has_key(point.settings.variant, key)) {
-                let other =
-                    Variant::all().find(|variant| has_key(*variant, key)).filter(|_| key.contains('.'));
-                let other = other.map_or("ownership", Variant::name);
+                let other = ComparedArchitecture::all()
+                    .find(|variant| has_key(*variant, key))
+                    .filter(|_| key.contains('.'));
+                let other = other.map_or("ownership", ComparedArchitecture::name);
                 return Err(format!("`{key}` has no effect on the chosen architectures; add `{other}`"));
             }
         }
@@ -120,7 +121,8 @@ fn all_axes(file: &mut Table, given: &[Axis]) -> Result<Vec<Axis>, String> {
     for axis in
         axes.iter_mut().filter(|axis| axis.key == "architecture" && axis.values == [Value::from("all")])
     {
-        let variants = Variant::all().filter(|variant| *variant != Variant::BRIDGED);
+        let variants =
+            ComparedArchitecture::all().filter(|variant| *variant != ComparedArchitecture::BRIDGED);
         axis.values = variants.map(|variant| variant.name().into()).collect();
     }
     Ok(axes)

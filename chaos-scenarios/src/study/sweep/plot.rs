@@ -3,7 +3,7 @@
 use super::metrics;
 use super::results::{RunSource, SweepResults, distinct, millis};
 use crate::study::experiment::plot::{AxisScale, Plot, PlotCurve, PlotPanel};
-use crate::study::experiment::{Metric, Variant};
+use crate::study::experiment::{ComparedArchitecture, Metric};
 
 /// The palette of Okabe and Ito, which remains distinct with colour blindness, and two darker colours.
 const COLOURS: [&str; 9] =
@@ -44,7 +44,10 @@ impl SweepResults {
                 None => (source.name().to_owned(), COLOURS[usize::from(source == RunSource::Real)]),
                 Some(key @ "architecture") => {
                     let name = self.value(point, key);
-                    (name.to_owned(), Variant::named(name).map_or("gray", Variant::colour))
+                    (
+                        name.to_owned(),
+                        ComparedArchitecture::named(name).map_or("gray", ComparedArchitecture::colour),
+                    )
                 }
                 Some(key) => (setting(key), COLOURS[index_in(&curve_values, key) % COLOURS.len()]),
             };

@@ -8,7 +8,7 @@ use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
 use crate::study::deployment::geography::{self, SiteTopology};
 use crate::study::deployment::{self, Deployment, DeploymentCase};
-use crate::study::experiment::{CpuCosts, Experiment, Metric, RunSample, SiteTraffic, Variant};
+use crate::study::experiment::{ComparedArchitecture, CpuCosts, Experiment, Metric, RunSample, SiteTraffic};
 use sim::scenario::Architecture;
 use std::ops::Range;
 use std::path::Path;
@@ -216,7 +216,7 @@ fn parse_site(
         |site: Deployment| clients.map_or_else(|| Ok(site.clone()), |clients| site.with_clients(clients));
     let (site, geography) =
         SiteTopology::parse(file, path.parent().unwrap_or(path), settings.delay_ms, scale)?;
-    if settings.variant == Variant::BRIDGED {
+    if settings.variant == ComparedArchitecture::BRIDGED {
         if !site.can_be_bridged() {
             return Err("`bridged` needs 2 to 33 sites; change nodes".to_owned());
         }
@@ -228,7 +228,7 @@ fn parse_site(
 }
 
 fn parse_scenario(file: &Table, settings: &Settings) -> Result<SweepInput, String> {
-    if settings.variant == Variant::BRIDGED {
+    if settings.variant == ComparedArchitecture::BRIDGED {
         return Err("`bridged` needs a site file".to_owned());
     }
     // The defaults of clients, and the validity of faults, depend on these keys.

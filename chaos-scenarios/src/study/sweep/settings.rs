@@ -1,7 +1,7 @@
 //! The keys that an experiment adds to both site files and scenario files.
 
 use super::axis::label;
-use crate::study::experiment::{Experiment, Variant};
+use crate::study::experiment::{ComparedArchitecture, Experiment};
 use broker_core::SHARDS_MAX;
 use broker_core::extension::{self, Extension};
 use broker_core::ids::NodeId;
@@ -21,7 +21,7 @@ const ELECTION_TIMEOUT_MS: RangeInclusive<u64> = 300..=5_000;
 /// The values of [`KEYS`]. Those that the architecture does not have are `None`.
 #[derive(Clone)]
 pub(super) struct Settings {
-    pub(super) variant: Variant,
+    pub(super) variant: ComparedArchitecture,
     pub(super) replicas: Option<u8>,
     pub(super) shards: Option<u16>,
     pub(super) delay_ms: Option<u64>,
@@ -41,10 +41,10 @@ impl Settings {
         };
         let name = file.remove("architecture").as_ref().map(label);
         let name = name.as_deref().unwrap_or(if is_single { "centralized" } else { "ownership" });
-        let variant = Variant::named(name).map_err(|error| {
+        let variant = ComparedArchitecture::named(name).map_err(|error| {
             format!(
                 "{error}; use one of: {}",
-                Variant::all().map(Variant::name).collect::<Vec<_>>().join(", ")
+                ComparedArchitecture::all().map(ComparedArchitecture::name).collect::<Vec<_>>().join(", ")
             )
         })?;
         let election_timeout_ms = take_millis(file, "election_timeout", &ELECTION_TIMEOUT_MS)?;
@@ -95,7 +95,7 @@ impl Settings {
 }
 
 /// Whether `key` affects the architecture.
-pub(super) fn has_key(variant: Variant, key: &str) -> bool {
+pub(super) fn has_key(variant: ComparedArchitecture, key: &str) -> bool {
     let kind = variant.architecture().kind;
     match key {
         "replicas" | "election_timeout" => matches!(kind, Architecture::Ownership { .. }),
@@ -108,16 +108,19 @@ pub(super) fn has_key(variant: Variant, key: &str) -> bool {
     }
 }
 
-fn parameters(variant: Variant) -> &'static [(&'static str, i64)] {
+fn parameters(variant: ComparedArchitecture) -> &'static [(&'static str, i64)] {
     extension::find(variant.name()).map_or(&[], Extension::parameters)
 }
 
 /// The parameters of other architectures are checked, and ignored.
-fn take_parameters(file: &mut Table, variant: Variant) -> Result<Vec<(&'static str, i64)>, String> {
+fn take_parameters(
+    file: &mut Table,
+    variant: ComparedArchitecture,
+) -> Result<Vec<(&'static str, i64)>, String> {
     let Value::Table(given) = file.remove("parameters").unwrap_or_else(|| Table::new().into()) else {
         return Err("`parameters` must be a table, as in parameters.NAME = 1".to_owned());
     };
-    let known: Vec<&str> = Variant::all().flat_map(parameters).map(|(name, _)| *name).collect();
+    let known: Vec<&str> = ComparedArchitecture::all().flat_map(parameters).map(|(name, _)| *name).collect();
     for (name, value) in &given {
         if !known.contains(&name.as_str()) {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };

@@ -2,8 +2,8 @@
 
 use crate::change::{BuildStrategy, SourceChange, text};
 use crate::compiler;
-use crate::ranges::SwitchRanges;
-use crate::render::{Insertion, add_switch, render};
+use crate::ranges::MutantSites;
+use crate::render::{CodeInsertion, add_switch, render};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -38,7 +38,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
     let (mut changes, sources) = load(tree, list)?;
     let mut places = BTreeMap::new();
     for (file, source) in &sources {
-        places.insert(file.clone(), SwitchRanges::of(source)?);
+        places.insert(file.clone(), MutantSites::of(source)?);
     }
 
     add_switch(tree)?;
@@ -67,7 +67,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
 }
 
 /// The code insertions that put each mutant of `file` behind a run-time switch.
-fn sites(changes: &mut [SourceChange], file: &str, source: &str, places: &SwitchRanges) -> Vec<Insertion> {
+fn sites(changes: &mut [SourceChange], file: &str, source: &str, places: &MutantSites) -> Vec<CodeInsertion> {
     let mut sites = Vec::new();
     for (index, change) in changes.iter_mut().enumerate() {
         if change.file != file || change.fate != BuildStrategy::Switched {
@@ -77,21 +77,21 @@ fn sites(changes: &mut [SourceChange], file: &str, source: &str, places: &Switch
         let site = match change.genre.as_str() {
             "FnValue" => Some(match change.hidden_type() {
                 Some(items) => {
-                    Insertion::return_other(number, change.range.clone(), &change.replacement, items)
+                    CodeInsertion::return_other(number, change.range.clone(), &change.replacement, items)
                 }
-                None => Insertion::return_early(number, change.range.start, &change.replacement),
+                None => CodeInsertion::return_early(number, change.range.start, &change.replacement),
             }),
-            "MatchArm" => places.arm(&change.range).map(|arm| Insertion::skip_arm(number, arm)),
-            "MatchArmGuard" => Some(Insertion::instead(
+            "MatchArm" => places.arm(&change.range).map(|arm| CodeInsertion::skip_arm(number, arm)),
+            "MatchArmGuard" => Some(CodeInsertion::instead(
                 number,
                 source,
                 change.range.clone(),
                 &change.range,
                 &change.replacement,
             )),
-            _ => places
-                .expression(&change.range)
-                .map(|around| Insertion::instead(number, source, around, &change.range, &change.replacement)),
+            _ => places.expression(&change.range).map(|around| {
+                CodeInsertion::instead(number, source, around, &change.range, &change.replacement)
+            }),
         };
         match site {
             Some(site) => sites.push(site),

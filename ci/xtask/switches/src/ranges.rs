@@ -16,15 +16,15 @@ pub(crate) struct MatchArmRange {
 
 /// The byte ranges in a source file where a run-time switch for a mutant can be inserted.
 #[derive(Default)]
-pub(crate) struct SwitchRanges {
+pub(crate) struct MutantSites {
     /// Expressions that can be replaced regardless of their context.
     expressions: Vec<Range<usize>>,
     arms: Vec<MatchArmRange>,
 }
 
-impl SwitchRanges {
+impl MutantSites {
     pub(crate) fn of(source: &str) -> syn::Result<Self> {
-        let mut places = SwitchRanges::default();
+        let mut places = MutantSites::default();
         places.visit_file(&syn::parse_file(source)?);
         Ok(places)
     }
@@ -53,7 +53,7 @@ impl SwitchRanges {
     }
 }
 
-impl Visit<'_> for SwitchRanges {
+impl Visit<'_> for MutantSites {
     fn visit_expr(&mut self, expression: &Expr) {
         match expression {
             // The bindings of a `let` chain must stay in scope, so only its parts can be replaced.
@@ -102,14 +102,13 @@ pub(crate) fn offset(source: &str, line: usize, column: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{SwitchRanges, offset};
+    use super::{MutantSites, offset};
 
     /// The expression that is replaced when the first occurrence of `what` is mutated.
     fn around<'a>(source: &'a str, what: &str) -> Option<&'a str> {
         let start = source.find(what).expect("the test source contains the substring");
-        let place = SwitchRanges::of(source)
-            .expect("the test source parses")
-            .expression(&(start..start + what.len()));
+        let place =
+            MutantSites::of(source).expect("the test source parses").expression(&(start..start + what.len()));
         place.map(|place| &source[place])
     }
 

@@ -52,39 +52,41 @@ pub(crate) fn add_switch(tree: &Path) -> io::Result<()> {
 
 /// The code to insert before and after a byte range of a source file, to add one mutant or seeded bug that
 /// can be enabled at run time.
-pub(crate) struct Insertion {
+pub(crate) struct CodeInsertion {
     range: Range<usize>,
     before: String,
     after: &'static str,
 }
 
-impl Insertion {
+impl CodeInsertion {
     /// Makes the function whose body begins at `start` return `value` when mutant or seeded bug `number` is
     /// enabled.
     pub(crate) fn return_early(number: usize, start: usize, value: &str) -> Self {
         let before =
             format!("/*<{number}*/if crate::change::on({number}) {{ return {value}; }}/*{number}>*/\n");
-        Insertion { range: start..start, before, after: "" }
+        CodeInsertion { range: start..start, before, after: "" }
     }
 
-    /// Like [`Insertion::return_early`], for a function that returns `impl Trait`, where `items` is the
+    /// Like [`CodeInsertion::return_early`], for a function that returns `impl Trait`, where `items` is the
     /// trait. The original and the mutated result are both boxed, so that they have the same type.
     pub(crate) fn return_other(number: usize, body: Range<usize>, value: &str, items: &str) -> Self {
         let boxed = format!("let items: Box<dyn {items} + '_> = Box::new");
         let before = format!(
             "/*<{number}*/if crate::change::on({number}) {{ {boxed}({value}); return items; }}/*{number}>*/\n{boxed}({{ "
         );
-        Insertion { range: body, before, after: " }); items" }
+        CodeInsertion { range: body, before, after: " }); items" }
     }
 
     /// Disables a match arm when mutant `number` is enabled.
     pub(crate) fn skip_arm(number: usize, arm: &MatchArmRange) -> Self {
         let off = format!("/*<{number}*/!crate::change::on({number})/*{number}>*/");
         match &arm.guard {
-            Some(guard) => Insertion { range: guard.clone(), before: format!("{off} && ("), after: ")" },
-            None => {
-                Insertion { range: arm.pattern_end..arm.pattern_end, before: format!(" if {off}"), after: "" }
-            }
+            Some(guard) => CodeInsertion { range: guard.clone(), before: format!("{off} && ("), after: ")" },
+            None => CodeInsertion {
+                range: arm.pattern_end..arm.pattern_end,
+                before: format!(" if {off}"),
+                after: "",
+            },
         }
     }
 
@@ -101,13 +103,13 @@ impl Insertion {
         let before = format!(
             "(/*<{number}*/if crate::change::on({number}) {{ {head}{replacement}{tail} }}/*{number}>*/ else {{ "
         );
-        Insertion { range: around, before, after: " })" }
+        CodeInsertion { range: around, before, after: " })" }
     }
 }
 
 /// Inserts the run-time switches for mutants or seeded bugs into `source`. At most one is enabled at a time,
 /// so nested switches are inserted only into the branch with the original code.
-pub(crate) fn render(source: &str, mut sites: Vec<Insertion>) -> String {
+pub(crate) fn render(source: &str, mut sites: Vec<CodeInsertion>) -> String {
     // Sort enclosing ranges before nested ranges, and empty ranges before others that start at the same
     // offset.
     sites.sort_by_key(|site| (site.range.start, !site.range.is_empty(), usize::MAX - site.range.end));
@@ -116,7 +118,12 @@ pub(crate) fn render(source: &str, mut sites: Vec<Insertion>) -> String {
     text
 }
 
-fn write(source: &str, range: Range<usize>, sites: &mut Peekable<IntoIter<Insertion>>, text: &mut String) {
+fn write(
+    source: &str,
+    range: Range<usize>,
+    sites: &mut Peekable<IntoIter<CodeInsertion>>,
+    text: &mut String,
+) {
     let mut at = range.start;
     while let Some(site) = sites.next_if(|site| site.range.end <= range.end) {
         text.push_str(&source[at..site.range.start]);
@@ -138,14 +145,14 @@ pub(crate) fn change_at(text: &str, offset: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Insertion, change_at, render};
+    use super::{CodeInsertion, change_at, render};
 
     #[test]
     fn switches_nest() {
         let source = "f(a + (b - c))";
         let sites = vec![
-            Insertion::instead(2, source, 7..12, &(9..10), "+"),
-            Insertion::instead(1, source, 2..13, &(4..5), "*"),
+            CodeInsertion::instead(2, source, 7..12, &(9..10), "+"),
+            CodeInsertion::instead(1, source, 2..13, &(4..5), "*"),
         ];
         let text = render(source, sites);
         let expected = "f((/*<1*/if crate::change::on(1) { a * (b - c) }/*1>*/ else { \

@@ -4,7 +4,7 @@
 
 use crate::change::BuildStrategy;
 use crate::compiler;
-use crate::render::{Insertion, add_switch, render};
+use crate::render::{CodeInsertion, add_switch, render};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::ops::Range;
@@ -74,11 +74,11 @@ pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Res
     Ok(())
 }
 
-fn sites(bugs: &[SeededBug], file: &Path) -> Vec<Insertion> {
+fn sites(bugs: &[SeededBug], file: &Path) -> Vec<CodeInsertion> {
     let mut sites = Vec::new();
     for (number, bug) in (1..).zip(bugs) {
         let here = bug.bodies.iter().flatten().filter(|(of, _)| of == file);
-        sites.extend(here.map(|(_, body)| Insertion::return_early(number, body.start, &body.text)));
+        sites.extend(here.map(|(_, body)| CodeInsertion::return_early(number, body.start, &body.text)));
     }
     sites
 }

@@ -4,7 +4,9 @@ use super::member_responses::MemberResponses;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::VerbatimJson;
 use quorate_common::admin_types::cluster::{Clients, Events, Session, Sessions, Topics, WithNodeId};
-use quorate_common::admin_types::node::{self, Alert, Client, NodeStatus, Page, SessionPart, Subscription};
+use quorate_common::admin_types::node::{
+    self, Alert, Client, NodeSessionReport, NodeStatus, Page, Subscription,
+};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -40,12 +42,12 @@ pub(super) fn clients(
 
 /// Merges sessions, summing each session's queues over all shard leaders. Longest queues first.
 pub(super) fn sessions(
-    responses: MemberResponses<Page<SessionPart>>,
+    responses: MemberResponses<Page<NodeSessionReport>>,
     limit: usize,
     is_complete: bool,
 ) -> Sessions {
     let mut total: u64 = responses.values().map(|page| page.total).sum();
-    let mut merged: BTreeMap<String, SessionPart> = BTreeMap::new();
+    let mut merged: BTreeMap<String, NodeSessionReport> = BTreeMap::new();
     for part in responses.into_values().flat_map(|page| page.rows) {
         total = total.saturating_sub(merged.contains_key(&part.client).into());
         let session = merged.entry(part.client).or_default();
@@ -53,7 +55,7 @@ pub(super) fn sessions(
         session.messages += part.messages;
         session.bytes += part.bytes;
     }
-    let to_row = |(client, SessionPart { home, messages, bytes, .. })| Session {
+    let to_row = |(client, NodeSessionReport { home, messages, bytes, .. })| Session {
         client,
         messages,
         bytes,

@@ -17,7 +17,7 @@ use hyper::http::{HeaderValue, Method, Response, StatusCode};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::Role;
 use quorate_node::node::inspect::request::QueryParams;
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::transport::tls::{Expiry, ExpiryKind};
 use std::rc::Rc;
 use std::time::SystemTime;

@@ -207,17 +207,18 @@ async fn respond(
     // An MQTT user has no role, but has logged in if the archive answers.
     let guard = guard.or_else(|| response.extensions().get::<v1::AuthMarker>().map(|_| protection.guard()));
     let has_progressed = has_progressed.clone();
-    Ok(response.map(|body| -> ApiBody { Box::pin(ObservedBody { body, has_progressed, _guard: guard }) }))
+    Ok(response
+        .map(|body| -> ApiBody { Box::pin(ProgressTrackingBody { body, has_progressed, _guard: guard }) }))
 }
 
 /// A response body that records its progress, and keeps `G` alive.
-struct ObservedBody<G> {
+struct ProgressTrackingBody<G> {
     body: ApiBody,
     has_progressed: Rc<Cell<bool>>,
     _guard: G,
 }
 
-impl<G: Unpin> HttpBody for ObservedBody<G> {
+impl<G: Unpin> HttpBody for ProgressTrackingBody<G> {
     type Data = Bytes;
     type Error = io::Error;
 

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 const BACKOFF_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
 /// The members' responses to a [`ShardRead`], a query that each member runs on the shards that it leads.
-pub(super) struct ShardOutputs<T> {
+pub(super) struct ShardReadResponses<T> {
     pub(super) responses: MemberResponses<T>,
     /// Whether every member has responded, so that the responses cover all client connections.
     pub(super) has_all_members: bool,
@@ -26,7 +26,7 @@ pub(super) struct ShardOutputs<T> {
 
 impl<N: Net + Clone + 'static> ClusterApi<N> {
     /// Runs `request` on all members. Retries if all of them respond, but a leader is changing.
-    pub(super) async fn read_shards<R: ShardRead>(&self, request: &R) -> ShardOutputs<R::Output> {
+    pub(super) async fn read_shards<R: ShardRead>(&self, request: &R) -> ShardReadResponses<R::Output> {
         let shards: Vec<_> = self.node().borrow().health().shards().map(|shard| shard.group).collect();
         read_with_retries(&shards, async || self.read_all(request).await).await
     }
@@ -37,7 +37,7 @@ impl<N: Net + Clone + 'static> ClusterApi<N> {
 async fn read_with_retries<T>(
     shards: &[ShardId],
     mut read: impl AsyncFnMut() -> GatheredResponses<(Vec<ShardId>, T)>,
-) -> ShardOutputs<T> {
+) -> ShardReadResponses<T> {
     let mut delays = BACKOFF_MS.into_iter().map(Duration::from_millis);
     loop {
         let GatheredResponses { responses, has_all_members } = read().await;
@@ -46,7 +46,7 @@ async fn read_with_retries<T>(
         let has_all_shards = if shards.is_empty() { has_all_members } else { covered == shards };
         let Some(delay) = delays.next().filter(|_| has_all_members && !has_all_shards) else {
             let responses = responses.into_iter().map(|(node, (_, output))| (node, output)).collect();
-            return ShardOutputs { responses, has_all_members, has_all_shards };
+            return ShardReadResponses { responses, has_all_members, has_all_shards };
         };
         sleep(delay).await;
     }

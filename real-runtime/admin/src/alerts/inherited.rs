@@ -12,11 +12,11 @@ const RESOLVE_DELAY: Duration = Duration::from_secs(30);
 const SILENCE_RESOLVE_DELAY: Duration = Duration::from_secs(150);
 
 /// The alerts of the previous process, each with the last time at which its condition may have held.
-pub(super) struct InheritedAlerts(Vec<(Alert, Instant)>);
+pub(super) struct PreRestartAlerts(Vec<(Alert, Instant)>);
 
-impl InheritedAlerts {
+impl PreRestartAlerts {
     pub(super) fn new(unresolved: Vec<Alert>, now: Instant) -> Self {
-        InheritedAlerts(unresolved.into_iter().map(|alert| (alert, now)).collect())
+        PreRestartAlerts(unresolved.into_iter().map(|alert| (alert, now)).collect())
     }
 
     pub(super) fn alerts(&self) -> impl Iterator<Item = Alert> {
@@ -51,13 +51,13 @@ impl InheritedAlerts {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, InheritedAlerts, Instant};
+    use super::{Alert, Instant, PreRestartAlerts};
 
     #[test]
     fn an_alert_is_resolved_once_after_its_condition_has_ended_everywhere() {
         let alerts = ["fires_again", "ended", "moved"]
             .map(|name| Alert { alert: name.to_owned(), ..Alert::default() });
-        let mut inherited = InheritedAlerts::new(alerts.to_vec(), Instant::ZERO);
+        let mut inherited = PreRestartAlerts::new(alerts.to_vec(), Instant::ZERO);
         let mut resolved = Vec::new();
         for seconds in (5..300).step_by(5) {
             let notified = &alerts[..usize::from(seconds == 15)];

@@ -7,7 +7,7 @@
 //! The file also records deliveries, so that the next process repeats a notification only if in doubt.
 
 use super::history_file::{HistoryFile, HistoryLock};
-use super::inherited::InheritedAlerts;
+use super::inherited::PreRestartAlerts;
 use super::notifiers::AlertNotifiers;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
@@ -62,7 +62,7 @@ pub(super) struct OpenAlerts {
     /// The alerts that another member has resolved, so that this node's history still shows them as active.
     closed: Vec<OpenAlertRecord>,
     /// The open alerts of the previous process. Their resolutions go only to the destinations.
-    pub(super) inherited: InheritedAlerts,
+    pub(super) inherited: PreRestartAlerts,
 }
 
 impl OpenAlerts {
@@ -77,12 +77,12 @@ impl OpenAlerts {
         from_history.retain(|alert| !closed.iter().any(|record| is_same_occurrence(&record.alert, alert)));
         let alerts = open.iter().map(|record| &record.alert);
         let inherited = alerts.filter(|alert| !contains(from_history, alert)).cloned().collect();
-        let (previous, inherited) = (open.clone(), InheritedAlerts::new(inherited, now));
+        let (previous, inherited) = (open.clone(), PreRestartAlerts::new(inherited, now));
         OpenAlerts { file, text, version: 0, open, previous, closed, inherited }
     }
 
     /// Drops the inherited alerts that another member has resolved at all of this node's destinations.
-    pub(super) fn drop_resolved(&mut self, routing: &AlertRouting, from_history: &mut InheritedAlerts) {
+    pub(super) fn drop_resolved(&mut self, routing: &AlertRouting, from_history: &mut PreRestartAlerts) {
         let is_resolved = |record: &mut OpenAlertRecord| {
             routing.members.iter().filter_map(|(_, member)| member.as_ref()).any(|member| {
                 member.destinations.is_superset(&routing.in_use)
@@ -142,7 +142,7 @@ impl OpenAlerts {
         own: NodeId,
         tracker: &AlertTracker,
         notifiers: &AlertNotifiers,
-        from_history: &InheritedAlerts,
+        from_history: &PreRestartAlerts,
         lock: &HistoryLock,
     ) {
         let inherited = Vec::from_iter(from_history.alerts().chain(self.inherited.alerts()));

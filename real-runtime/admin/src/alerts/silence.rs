@@ -11,7 +11,7 @@ use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::calendar::utc_string;
 use quorate_common::duration;
 use quorate_common::escape::plain;
-use quorate_node::observability::alert_tracker::{AlertHost, Condition};
+use quorate_node::observability::alert_tracker::{AlertMetricsSource, Condition};
 
 /// The interval between two scans of the retained messages, unless the rules or the led shards change.
 const SCAN_INTERVAL: Duration = Duration::from_secs(600);
@@ -34,7 +34,7 @@ pub(super) struct RetainedScan {
 }
 
 impl RetainedScan {
-    pub(super) fn advance(&mut self, node: &mut dyn AlertHost, health: &Health) {
+    pub(super) fn advance(&mut self, node: &mut dyn AlertMetricsSource, health: &Health) {
         let (now, Some(silence)) = (node.now(), node.silence()) else { return };
         let age = now.saturating_since(self.scanned_at);
         let rules = silence.rule_list().to_vec();
@@ -55,7 +55,7 @@ impl RetainedScan {
 /// Updates the node's list of silence alerts. Returns the notifications that this node must send, those that
 /// it has resent, and the condition for the topics beyond the limit of alerts.
 pub(super) fn update(
-    node: &mut dyn AlertHost,
+    node: &mut dyn AlertMetricsSource,
     notifiers: &mut AlertNotifiers,
     uptime: Duration,
 ) -> (Vec<Alert>, Vec<Alert>, Option<Condition>) {
@@ -86,7 +86,7 @@ pub(super) fn update(
 }
 
 /// Whether the alert for `topic` is active, or the node has not run for long enough to fire it again.
-pub(super) fn may_hold(node: &mut dyn AlertHost, topic: &str) -> bool {
+pub(super) fn may_hold(node: &mut dyn AlertMetricsSource, topic: &str) -> bool {
     let uptime = node.now().saturating_since(Instant::ZERO);
     node.silence().is_some_and(|silence| {
         silence.active().any(|silent| *silent.topic == *topic)

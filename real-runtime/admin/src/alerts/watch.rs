@@ -3,7 +3,7 @@
 use super::destination::{DestinationError, check_destinations};
 use super::history_file::{HistoryFile, HistoryLock};
 use super::host::{self, BackupWatch, BridgeCertificateWatch, HostObservations};
-use super::inherited::InheritedAlerts;
+use super::inherited::PreRestartAlerts;
 use super::notification::AlertSender;
 use super::notifiers::AlertNotifiers;
 use super::open_alerts::OpenAlerts;
@@ -18,7 +18,7 @@ use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_node::observability::alert_tracker::{AlertHost, AlertScope, Condition};
+use quorate_node::observability::alert_tracker::{AlertMetricsSource, AlertScope, Condition};
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::TlsKeys;
 use quorate_node::util::clock;
@@ -41,7 +41,7 @@ type SharedHost<H> = Rc<RefCell<H>>;
 ///
 /// # Errors
 /// If a configured destination is unusable.
-pub fn watch<H: AlertHost>(
+pub fn watch<H: AlertMetricsSource>(
     config: &Config,
     keys: TlsKeys,
     history_lock: HistoryLock,
@@ -55,17 +55,17 @@ pub fn watch<H: AlertHost>(
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
-        let mut quota_refusals = RecentCount::new();
+        let mut quota_refusals = SlidingWindowCounter::new();
         let (mut history_file, history) = HistoryFile::load(&data, "alert-history");
         let mut unresolved = history.unresolved();
         // Any member can have recorded the end of a single topic's silence.
         unresolved.retain(|alert| alert.alert != "topic_silent");
         let mut open_alerts = OpenAlerts::load(&data, &mut unresolved, started);
-        let mut inherited = InheritedAlerts::new(unresolved, started);
+        let mut inherited = PreRestartAlerts::new(unresolved, started);
         *node.borrow_mut().alert_history() = history;
         let (mut refusals, mut drops, mut bridge_drops) =
-            (RecentCount::new(), BTreeMap::new(), RecentCount::new());
-        let (mut slow_syncs, mut retained_scan) = (RecentCount::new(), RetainedScan::default());
+            (SlidingWindowCounter::new(), BTreeMap::new(), SlidingWindowCounter::new());
+        let (mut slow_syncs, mut retained_scan) = (SlidingWindowCounter::new(), RetainedScan::default());
         loop {
             sleep(EVALUATION_INTERVAL).await;
             let active: Vec<Alert> = node.borrow_mut().alert_tracker().reported_by(own).collect();
@@ -88,7 +88,10 @@ pub fn watch<H: AlertHost>(
             let bridges = node.bridges();
             let recent_drops = health.drops().map(|(cause, total)| RecentDrops {
                 cause,
-                count: drops.entry(cause).or_insert_with(RecentCount::new).in_last_minute(total.count, now),
+                count: drops
+                    .entry(cause)
+                    .or_insert_with(SlidingWindowCounter::new)
+                    .in_last_minute(total.count, now),
                 last_client: total.last_client.as_deref().map(str::to_owned),
             });
             let recent_drops = recent_drops.collect();
@@ -156,10 +159,10 @@ pub fn watch<H: AlertHost>(
 
 /// Samples the host, and records the consequences for the node's health.
 fn observe_host(
-    node: &mut dyn AlertHost,
+    node: &mut dyn AlertMetricsSource,
     own: NodeId,
     keys: &TlsKeys,
-    slow_syncs: &mut RecentCount,
+    slow_syncs: &mut SlidingWindowCounter,
 ) -> HostObservations {
     let ((syncs, damaged_log), state) = (node.storage_state(), node.host_state().clone());
     let input = HostObservations {
@@ -179,7 +182,7 @@ fn observe_host(
 }
 
 /// Keeps an alert active while another member has its condition, or while a shard has no leader to tell.
-fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
+fn keep_moved_alerts(node: &mut dyn AlertMetricsSource, health: &Health) {
     let others = node.alert_routing().members.iter().filter(|(member, _)| *member != health.node);
     let holding: Vec<_> =
         others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.holding.clone()).collect();
@@ -196,7 +199,7 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
 }
 
 /// Returns the active alerts that this node must send, because no other member has.
-fn adopt_unsent_alerts(node: &mut dyn AlertHost, own: NodeId) -> Vec<Alert> {
+fn adopt_unsent_alerts(node: &mut dyn AlertMetricsSource, own: NodeId) -> Vec<Alert> {
     let others = node.alert_routing().members.iter().filter(|(member, _)| *member != own);
     let others = others.filter_map(|(_, alerts)| alerts.as_ref());
     let reported = Vec::from_iter(others.clone().flat_map(|alerts| alerts.reported.clone()));
@@ -208,7 +211,7 @@ fn adopt_unsent_alerts(node: &mut dyn AlertHost, own: NodeId) -> Vec<Alert> {
 
 /// Whether this node or another member has the condition of `alert`, or nobody can tell: a shard has no
 /// leader, or the alert is about an unreachable member.
-fn may_hold(node: &mut dyn AlertHost, health: &Health, alert: &Alert) -> bool {
+fn may_hold(node: &mut dyn AlertMetricsSource, health: &Health, alert: &Alert) -> bool {
     if alert.alert == "topic_silent" && silence::may_hold(node, &alert.about) {
         return true;
     }
@@ -232,12 +235,12 @@ fn log_alert(alert: &Alert) {
 
 /// Samples of a counter over the last minute.
 #[derive(Debug)]
-struct RecentCount(VecDeque<(Instant, u64)>);
+struct SlidingWindowCounter(VecDeque<(Instant, u64)>);
 
-impl RecentCount {
+impl SlidingWindowCounter {
     /// Counters start at zero, so events before the first sample count too.
     fn new() -> Self {
-        RecentCount([(Instant::ZERO, 0)].into())
+        SlidingWindowCounter([(Instant::ZERO, 0)].into())
     }
 
     fn in_last_minute(&mut self, total: u64, now: Instant) -> u64 {
@@ -254,11 +257,11 @@ impl RecentCount {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, RecentCount};
+    use super::{Instant, SlidingWindowCounter};
 
     #[test]
     fn events_count_for_a_minute_from_the_first_one() {
-        let mut recent = RecentCount::new();
+        let mut recent = SlidingWindowCounter::new();
         let mut at =
             |seconds: u64, total| recent.in_last_minute(total, Instant::from_millis(seconds * 1_000));
         assert_eq!(

@@ -113,7 +113,8 @@ pub struct ReadingsDeleted {
 /// Names one deletion.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct DeletionName {
+#[schemars(rename = "DeletionName")]
+pub struct DeletionSelector {
     /// Its exact topic filter.
     pub filter: String,
     /// Its `requested_ms`. It is needed if several deletions have this filter.

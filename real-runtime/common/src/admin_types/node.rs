@@ -257,7 +257,7 @@ impl From<ClientView> for Client {
 /// the shards that this node leads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SessionPart {
+pub struct NodeSessionReport {
     pub client: String,
     /// The session's details from its home shard, the shard that stores the session itself. `None`
     /// if another node leads that shard.

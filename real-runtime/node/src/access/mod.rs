@@ -24,13 +24,13 @@ use std::sync::Arc;
 
 /// The users and access rules in one node's files.
 #[derive(Clone, Debug, Default)]
-pub struct FileAccess {
+pub struct FileUsersAndRules {
     /// `None` if the node has no password file.
     pub passwords: Option<Arc<Passwords>>,
     pub acl: Arc<[AclRule]>,
 }
 
-impl FileAccess {
+impl FileUsersAndRules {
     /// The digests of the users and of the rules. Comments and the order of users do not count.
     pub(crate) fn digests(&self) -> [Vec<u8>; 2] {
         let users = self.passwords.as_ref().map(|file| file.entries().collect::<Vec<_>>());

@@ -1,7 +1,7 @@
 //! Replicated access rules, which are evaluated before the rules in a node's configuration file.
 
 use super::stored::{decode, encode};
-use super::{FileAccess, SettingUpdate};
+use super::{FileUsersAndRules, SettingUpdate};
 use broker_core::internal::admin::Settings;
 use quorate_common::config::{AclAccess, AclAction, AclRule};
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ impl RuleList {
 }
 
 /// The replicated rules followed by those of the file. An empty result allows everything.
-pub fn effective(files: &FileAccess, settings: &Settings) -> Arc<[AclRule]> {
+pub fn effective(files: &FileUsersAndRules, settings: &Settings) -> Arc<[AclRule]> {
     match RuleList::read(settings) {
         None => files.acl.clone(),
         Some(list) if list.rules.is_empty() && files.acl.is_empty() => Arc::from([match_nobody()]),

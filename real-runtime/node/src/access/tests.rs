@@ -2,7 +2,7 @@
 
 use super::bans::{self, Ban, BanIndex, BannedClients};
 use super::rules::{self, RuleList};
-use super::{FileAccess, SettingUpdate, monitoring, transfer, users};
+use super::{FileUsersAndRules, SettingUpdate, monitoring, transfer, users};
 use crate::auth::Passwords;
 use broker_core::auth::Action;
 use broker_core::internal::activity::SilenceRule;
@@ -21,19 +21,22 @@ fn allow(filter: &str) -> AclRule {
     AclRule { user: None, client: None, access, action, filter: filter.to_owned() }
 }
 
-fn files(users: &[(&str, &str)], filters: &[&str]) -> FileAccess {
+fn files(users: &[(&str, &str)], filters: &[&str]) -> FileUsersAndRules {
     let passwords =
         Passwords::default().overlaid(users.iter().map(|(name, hash)| (*name, Some((*hash).into()))));
-    FileAccess { passwords: Some(Arc::new(passwords)), acl: filters.iter().copied().map(allow).collect() }
+    FileUsersAndRules {
+        passwords: Some(Arc::new(passwords)),
+        acl: filters.iter().copied().map(allow).collect(),
+    }
 }
 
-fn effective_users(files: &FileAccess, settings: &Settings) -> Vec<String> {
+fn effective_users(files: &FileUsersAndRules, settings: &Settings) -> Vec<String> {
     let passwords = users::effective(files, settings).expect("passwords are checked");
     passwords.entries().map(|(name, hash)| format!("{name}:{hash}")).collect()
 }
 
 fn import(
-    files: &FileAccess,
+    files: &FileUsersAndRules,
     settings: &Settings,
     entries: Vec<(String, Bytes)>,
 ) -> (Vec<SettingUpdate>, Vec<String>) {
@@ -41,7 +44,7 @@ fn import(
 }
 
 fn may_publish(settings: &Settings, topic: &str) -> bool {
-    let acl = rules::effective(&FileAccess::default(), settings);
+    let acl = rules::effective(&FileUsersAndRules::default(), settings);
     let topic = TopicName::parse(topic.into()).expect("a valid topic");
     config::permissions(&acl, "c", None).expect("a safe name").allows(Action::Publish, &topic)
 }
@@ -91,7 +94,7 @@ fn import_counts_the_users_that_the_target_keeps() {
 
 #[test]
 fn removing_the_last_user_or_rule_does_not_open_the_broker() {
-    let (files, mut settings) = (FileAccess::default(), Settings::default());
+    let (files, mut settings) = (FileUsersAndRules::default(), Settings::default());
     assert!(users::effective(&files, &settings).is_none() && may_publish(&settings, "a"));
     apply(&mut settings, users::set("a", "1"));
     apply(&mut settings, [users::unset("a"), vec![RuleList::default().entry()]].concat());
@@ -157,7 +160,7 @@ fn import_reproduces_the_effective_access_and_is_idempotent() {
     let entries = [users::set("c", "3"), users::remove(&settings, "b"), vec![list.entry()]].concat();
     apply(&mut settings, entries);
     let backup = transfer::export(&source, &settings);
-    for target in [source, FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
+    for target in [source, FileUsersAndRules::default(), files(&[("a", "other"), ("b", "2")], &[])] {
         let mut restored = Settings::default();
         let (change, _) = import(&target, &restored, backup.clone());
         apply(&mut restored, change);
@@ -179,7 +182,7 @@ fn a_silence_rule_stores_exclusions_only_if_it_has_some_and_keeps_them_in_a_back
         let entry = monitoring::silence_entry(&rule.filter, Some(&rule));
         assert_eq!(entry, ("silence/a/#".to_owned(), Some(format!("\x01{stored}").into())));
         let (files, mut source, mut restored) =
-            (FileAccess::default(), Settings::default(), Settings::default());
+            (FileUsersAndRules::default(), Settings::default(), Settings::default());
         apply(&mut source, vec![entry]);
         let (change, _) = import(&files, &restored, transfer::export(&files, &source));
         apply(&mut restored, change);

@@ -3,7 +3,7 @@
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
 use super::users::{self, StoredUser, counted_name_list, name_list};
-use super::{FileAccess, SettingUpdate, archive, bans, definitions, limits, revocations};
+use super::{FileUsersAndRules, SettingUpdate, archive, bans, definitions, limits, revocations};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
 use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
@@ -62,7 +62,7 @@ pub fn rules_in(entries: &[(String, Bytes)]) -> Vec<AclRule> {
 }
 
 /// All replicated settings, plus the users and rules of `files` in the form of settings.
-pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
+pub fn export(files: &FileUsersAndRules, settings: &Settings) -> Vec<(String, Bytes)> {
     let mut entries = BTreeMap::new();
     if let Some(passwords) = &files.passwords {
         entries.insert(users::PASSWORDS_REQUIRED.to_owned(), encode(&true));
@@ -92,7 +92,7 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
 /// backup and the target, the backup's password wins, because the restored sessions belong to that user. A
 /// user who was removed at the target stays removed. `own` holds the target's users, for the notes.
 pub fn import(
-    files: &FileAccess,
+    files: &FileUsersAndRules,
     settings: &Settings,
     own: &Passwords,
     entries: Vec<(String, Bytes)>,
@@ -166,7 +166,7 @@ pub fn import(
 
 /// Puts the rules of `backup` before the other replicated rules.
 fn import_rules(
-    files: &FileAccess,
+    files: &FileUsersAndRules,
     settings: &Settings,
     backup: &RuleList,
     notes: &mut Vec<String>,

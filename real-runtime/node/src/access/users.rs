@@ -1,7 +1,7 @@
 //! Replicated users, which override the entries of the same name in a node's password file.
 
 use super::stored::{decode, encode};
-use super::{FileAccess, SettingUpdate};
+use super::{FileUsersAndRules, SettingUpdate};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
@@ -55,17 +55,17 @@ pub fn all(settings: &Settings) -> impl Iterator<Item = (&str, StoredUser)> {
 }
 
 /// Whether `name` can log in with a password at a node with these `files`.
-pub fn exists(files: &FileAccess, settings: &Settings, name: &str) -> bool {
+pub fn exists(files: &FileUsersAndRules, settings: &Settings, name: &str) -> bool {
     get(settings, name).map_or_else(|| files.hash_of(name).is_some(), |user| user != StoredUser::Removed)
 }
 
 /// Whether a node with these `files` checks passwords.
-pub fn are_required(files: &FileAccess, settings: &Settings) -> bool {
+pub fn are_required(files: &FileUsersAndRules, settings: &Settings) -> bool {
     files.passwords.is_some() || settings.get(PASSWORDS_REQUIRED).is_some()
 }
 
 /// The password file overlaid by the replicated users. `None` if passwords are not checked.
-pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<Passwords>> {
+pub(crate) fn effective(files: &FileUsersAndRules, settings: &Settings) -> Option<Arc<Passwords>> {
     if !are_required(files, settings) {
         return None;
     }
@@ -80,7 +80,7 @@ pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<P
 }
 
 /// The hash of `name` at a node with these `files`.
-pub(crate) fn hash_of(files: &FileAccess, settings: &Settings, name: &str) -> Option<String> {
+pub(crate) fn hash_of(files: &FileUsersAndRules, settings: &Settings, name: &str) -> Option<String> {
     match get(settings, name) {
         Some(StoredUser::Hash(hash)) => Some(hash),
         Some(StoredUser::Removed) => None,
@@ -91,7 +91,7 @@ pub(crate) fn hash_of(files: &FileAccess, settings: &Settings, name: &str) -> Op
 /// Updates an `earlier` result of [`effective`] for the users in `names`, who have changed since.
 pub(crate) fn updated(
     earlier: &Passwords,
-    files: &FileAccess,
+    files: &FileUsersAndRules,
     settings: &Settings,
     names: &[&str],
 ) -> Arc<Passwords> {
@@ -99,7 +99,7 @@ pub(crate) fn updated(
 }
 
 /// A warning if replicated users override entries that differ between `files` and the `new` password file.
-pub fn override_warning(files: &FileAccess, settings: &Settings, new: &Passwords) -> Option<String> {
+pub fn override_warning(files: &FileUsersAndRules, settings: &Settings, new: &Passwords) -> Option<String> {
     let overridden = all(settings).filter(|(name, user)| {
         let hash = new.hash_of(name);
         hash != files.hash_of(name) && hash != user.hash()

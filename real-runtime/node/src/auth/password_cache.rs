@@ -51,14 +51,14 @@ pub struct PasswordTagCursor {
 /// One page of a password cache. Members of different versions exchange it, so its layout is fixed.
 #[derive(Default, Serialize, Deserialize)]
 pub struct PasswordTagPage {
-    tags: Vec<SharedPasswordTag>,
+    tags: Vec<PasswordTagEntry>,
     /// The cursor for fetching the next page.
     pub next: PasswordTagCursor,
     pub has_more: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct SharedPasswordTag {
+struct PasswordTagEntry {
     user: String,
     /// Identifies the stored hash without revealing it.
     fingerprint: Digest,
@@ -118,7 +118,7 @@ impl PasswordCache {
             bytes += user.len() + 2 * PROOF_BYTES;
             page.next = PasswordTagCursor { epoch: self.epoch, sequence: *sequence };
             if let Some(fingerprint) = entries.fingerprint(user) {
-                page.tags.push(SharedPasswordTag {
+                page.tags.push(PasswordTagEntry {
                     user: user.to_string(),
                     fingerprint,
                     tag: entries.tags[user].0,
@@ -132,7 +132,7 @@ impl PasswordCache {
     /// stored hash here. Returns false if a hash differs, so a retry after a user change may add more.
     pub fn import(&self, page: &PasswordTagPage) -> bool {
         let (mut entries, mut all_match) = (self.entries(), true);
-        for SharedPasswordTag { user, fingerprint, tag } in &page.tags {
+        for PasswordTagEntry { user, fingerprint, tag } in &page.tags {
             if entries.fingerprint(user) != Some(*fingerprint) {
                 all_match = false;
             } else if !entries.tags.contains_key(&**user) {

@@ -44,12 +44,12 @@ struct PendingCommand {
 }
 
 /// Removes a pending command when its future completes or is dropped.
-struct PendingGuard<'n, S> {
+struct PendingCommandGuard<'n, S> {
     node: &'n SharedNode<S>,
     request: RequestId,
 }
 
-impl<S> Drop for PendingGuard<'_, S> {
+impl<S> Drop for PendingCommandGuard<'_, S> {
     fn drop(&mut self) {
         self.node.borrow_mut().commands.pending.remove(&self.request);
     }
@@ -98,7 +98,7 @@ impl<S: Stream> Node<S> {
         command: AdminCommand,
     ) -> Result<AdminOutcome, AdminError> {
         Self::await_level_raise(shared).await;
-        let guard = PendingGuard { node: shared, request: shared.borrow_mut().submit(command)? };
+        let guard = PendingCommandGuard { node: shared, request: shared.borrow_mut().submit(command)? };
         let outcome = poll_fn(|context| {
             let commands = &mut shared.borrow_mut().commands;
             let pending = commands.pending.get_mut(&guard.request).expect("only the guard removes the entry");

@@ -13,7 +13,7 @@ use crate::peer::handshake::INVITED;
 use crate::transport::Stream;
 use broker_core::Input;
 use broker_core::ids::NodeId;
-use broker_core::membership::{MemberChange, Refusal};
+use broker_core::membership::{MemberChange, MemberChangeError};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -52,13 +52,13 @@ impl fmt::Debug for AdminState {
 
 #[derive(Debug)]
 struct PendingChange {
-    result: Option<Result<u64, Refusal>>,
+    result: Option<Result<u64, MemberChangeError>>,
     waker: Waker,
 }
 
 impl AdminState {
     /// Delivers the result of a membership change. The admin task may have timed out already.
-    pub(super) fn decided(&mut self, request: u64, result: Result<u64, Refusal>) {
+    pub(super) fn decided(&mut self, request: u64, result: Result<u64, MemberChangeError>) {
         if let Some(pending) = self.pending.get_mut(&request) {
             pending.result = Some(result);
             pending.waker.wake_by_ref();
@@ -203,7 +203,7 @@ async fn handle_request<S: Stream>(
     }
 }
 
-async fn decision<S: Stream>(shared: &SharedNode<S>, request: u64) -> Result<u64, Refusal> {
+async fn decision<S: Stream>(shared: &SharedNode<S>, request: u64) -> Result<u64, MemberChangeError> {
     poll_fn(|context| {
         let mut node = shared.borrow_mut();
         let pending =

@@ -2,7 +2,7 @@
 //! Both the number of concurrent checks and the number of waiting clients are limited.
 
 use super::{Node, SharedNode};
-use crate::access::FileAccess;
+use crate::access::FileUsersAndRules;
 use crate::auth::{
     AnonymousAuth, Exchange, PasswordAuth, PasswordCache, Passwords, decision, permissions_under,
 };
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub struct Authenticator {
     /// The users and rules of the node's own files.
-    pub(super) files: FileAccess,
+    pub(super) files: FileUsersAndRules,
     /// Authenticates against the merged files and replicated settings.
     gate: AuthBackend,
     limits: AuthLimits,
@@ -72,7 +72,7 @@ enum AuthWaiter {
 }
 
 /// The result of the fast path of authentication.
-enum FastPathResult {
+enum FastAuthResult {
     Decided(Decision),
     /// The password must be hashed on a blocking thread.
     NeedsCheck,
@@ -101,9 +101,9 @@ impl Authenticator {
 
     fn with(gate: AuthBackend, limits: AuthLimits) -> Self {
         let files = match &gate {
-            AuthBackend::Anonymous(gate) => FileAccess { passwords: None, acl: gate.acl().clone() },
+            AuthBackend::Anonymous(gate) => FileUsersAndRules { passwords: None, acl: gate.acl().clone() },
             AuthBackend::Passwords(gate) => {
-                FileAccess { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
+                FileUsersAndRules { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
             }
         };
         Authenticator {
@@ -252,9 +252,9 @@ impl Authenticator {
         conn: ConnId,
         credentials: &Credentials,
         certified_user: Option<&str>,
-    ) -> FastPathResult {
+    ) -> FastAuthResult {
         if certified_user.is_some() || credentials.user_name.is_none() {
-            return FastPathResult::Decided(decision(self.permissions(
+            return FastAuthResult::Decided(decision(self.permissions(
                 conn,
                 &credentials.client_id,
                 None,
@@ -263,12 +263,12 @@ impl Authenticator {
         }
         let is_queue_full = self.is_queue_full();
         match &mut self.gate {
-            AuthBackend::Anonymous(gate) => FastPathResult::Decided(gate.authenticate(credentials)),
+            AuthBackend::Anonymous(gate) => FastAuthResult::Decided(gate.authenticate(credentials)),
             AuthBackend::Passwords(gate) if !gate.is_slow(credentials) => {
-                FastPathResult::Decided(gate.authenticate(credentials))
+                FastAuthResult::Decided(gate.authenticate(credentials))
             }
-            AuthBackend::Passwords(_) if is_queue_full => FastPathResult::QueueFull,
-            AuthBackend::Passwords(_) => FastPathResult::NeedsCheck,
+            AuthBackend::Passwords(_) if is_queue_full => FastAuthResult::QueueFull,
+            AuthBackend::Passwords(_) => FastAuthResult::NeedsCheck,
         }
     }
 
@@ -395,7 +395,7 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
     let authenticator = &mut node.authenticator;
     let answer = match authenticator.scram_verified.remove(&conn).is_some() {
         // SCRAM has already verified the user, so only the permissions need to be looked up.
-        true => FastPathResult::Decided(decision(authenticator.permissions(
+        true => FastAuthResult::Decided(decision(authenticator.permissions(
             conn,
             &credentials.client_id,
             credentials.user_name.as_deref(),
@@ -404,12 +404,12 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
         false => authenticator.try_decide(conn, &credentials, certified_user.as_deref()),
     };
     match answer {
-        FastPathResult::Decided(decision) => node.authenticated(conn, decision),
-        FastPathResult::QueueFull => {
+        FastAuthResult::Decided(decision) => node.authenticated(conn, decision),
+        FastAuthResult::QueueFull => {
             node.limit_reached("auth.checks_waiting_max", &credentials.peer);
             node.authenticated(conn, Decision::Unavailable);
         }
-        FastPathResult::NeedsCheck => {
+        FastAuthResult::NeedsCheck => {
             node.authenticator.cache_misses += 1;
             node.authenticator.waiting.push_back((AuthWaiter::Client(conn), credentials));
             drop(node);

@@ -8,7 +8,7 @@ use crate::transport::tls::bridge::describe_error;
 use crate::transport::{Stream, bridge_dialer};
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::{
-    self, BridgeEntry, BridgeHandle, BridgeStatus, MemberReport, SocketCommand, SocketEvent, SocketId,
+    self, BridgeHandle, BridgeStatus, ConfiguredBridge, MemberReport, SocketCommand, SocketEvent, SocketId,
 };
 use broker_core::limits::Limits;
 use bytes::Bytes;
@@ -130,7 +130,7 @@ impl<S: Stream> Node<S> {
             let unchanged = former.iter().find_map(|(key, old)| (**old == table).then_some(*key));
             bridges.last_key += usize::from(unchanged.is_none());
             let key = unchanged.unwrap_or(bridges.last_key);
-            entries.push(BridgeEntry { key, config, may_differ: table.stored.is_none() });
+            entries.push(ConfiguredBridge { key, config, may_differ: table.stored.is_none() });
             bridges.options.insert(key, Arc::new(table));
         }
         if let Some(mut port) = BridgeHandle::of(&mut *self.broker) {

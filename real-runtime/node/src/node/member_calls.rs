@@ -79,9 +79,9 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     #[derive(Serialize, Deserialize)]
-    struct HalveCall(u32);
+    struct ExampleMemberCall(u32);
 
-    impl MemberCall for HalveCall {
+    impl MemberCall for ExampleMemberCall {
         const NAME: &'static str = "halve";
         type Response = u32;
     }
@@ -89,7 +89,9 @@ mod tests {
     #[test]
     fn calls_are_dispatched_by_name() {
         let calls = MemberCalls::default();
-        calls.register(async |HalveCall(n)| if n % 2 == 0 { Ok(n / 2) } else { Err("odd".to_owned()) });
+        calls.register(
+            async |ExampleMemberCall(n)| if n % 2 == 0 { Ok(n / 2) } else { Err("odd".to_owned()) },
+        );
         let run = |name, json| calls.run(name, json).now_or_never().expect("the handler does not wait");
         assert_eq!(run("halve", "8"), Ok("4".to_owned()));
         assert_eq!(run("halve", "7"), Err("odd".to_owned()));

@@ -66,7 +66,7 @@ use broker_core::{Broker, Input, MemoryPressure, Output};
 use bytes::Bytes;
 use client::ClientConnection;
 use idle_socket_parking::ParkingState;
-use inspect::InspectState;
+use inspect::AdminApiState;
 use peers::PeerConnections;
 use read_buffer::ReadBuffer;
 use serde_json::json;
@@ -132,9 +132,9 @@ pub struct Node<S> {
     parking: ParkingState<S>,
     /// Authentication requests of the current turn, which the turn task starts afterwards.
     pending_auth: Vec<(ConnId, Credentials)>,
-    inspect_state: InspectState,
+    inspect_state: AdminApiState,
     /// Set if the [segment files](segment_monitor) are monitored.
-    segment_comparisons: Option<segment_monitor::ComparisonTrigger>,
+    segment_comparisons: Option<segment_monitor::SegmentCheckTrigger>,
 }
 
 impl<S: Stream> Node<S> {
@@ -174,7 +174,7 @@ impl<S: Stream> Node<S> {
             offload_pool: None,
             parking: ParkingState::default(),
             pending_auth: Vec::new(),
-            inspect_state: InspectState::default(),
+            inspect_state: AdminApiState::default(),
             segment_comparisons: None,
         };
         Rc::new_cyclic(|weak_self| RefCell::new(node(weak_self)))

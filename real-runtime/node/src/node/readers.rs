@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 /// The reason why a reader is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReaderRefusal {
+pub enum ArchiveLoginError {
     #[error(
         "the history needs a login; send an MQTT user's name and password with HTTP Basic authentication, or the \
          admin token"
@@ -38,28 +38,28 @@ impl<S: Stream> Node<S> {
         login: Option<(&str, &[u8])>,
         peer: SocketAddr,
         client_ids: &ClientIdPolicy,
-    ) -> Result<Permissions, ReaderRefusal> {
+    ) -> Result<Permissions, ArchiveLoginError> {
         // Without passwords, a user name is ignored.
         let login = login.filter(|_| shared.borrow().authenticator.checks_passwords());
         let user = login.map(|(user, _)| user);
-        let forced_id = forced_id(client_ids, user).ok_or(ReaderRefusal::NoLogin)?;
+        let forced_id = forced_id(client_ids, user).ok_or(ArchiveLoginError::NoLogin)?;
         shared.borrow_mut().check_reader(&forced_id, user, peer)?;
         if let Some((user, password)) = login {
             let (user_name, password) = (Some(user.into()), Some(Password::new(password.to_vec())));
             let credentials =
                 Credentials { client_id: "".into(), user_name, password, peer: peer.to_string() };
-            if !verify_password(shared, credentials).await.ok_or(ReaderRefusal::Busy)? {
+            if !verify_password(shared, credentials).await.ok_or(ArchiveLoginError::Busy)? {
                 return Err(shared.borrow_mut().refuse_reader(
                     Some(user),
                     peer,
-                    ReaderRefusal::WrongPassword,
+                    ArchiveLoginError::WrongPassword,
                 ));
             }
             // A ban may have been added during the check.
             shared.borrow_mut().check_reader(&forced_id, Some(user), peer)?;
         }
         reader_permissions(shared.borrow().authenticator.acl(), &forced_id, user)
-            .map_err(|_| ReaderRefusal::UnsafeName)
+            .map_err(|_| ArchiveLoginError::UnsafeName)
     }
 
     /// Like [`Node::authenticate_reader`] without a login. A refusal gives `None`, and is no failed login.
@@ -75,9 +75,9 @@ impl<S: Stream> Node<S> {
         forced_id: &str,
         user: Option<&str>,
         peer: SocketAddr,
-    ) -> Result<(), ReaderRefusal> {
+    ) -> Result<(), ArchiveLoginError> {
         match self.admit_reader(forced_id, user, peer) {
-            Err(ReaderRefusal::Banned) => Err(self.refuse_reader(user, peer, ReaderRefusal::Banned)),
+            Err(ArchiveLoginError::Banned) => Err(self.refuse_reader(user, peer, ArchiveLoginError::Banned)),
             result => result,
         }
     }
@@ -88,7 +88,7 @@ impl<S: Stream> Node<S> {
         forced_id: &str,
         user: Option<&str>,
         peer: SocketAddr,
-    ) -> Result<(), ReaderRefusal> {
+    ) -> Result<(), ArchiveLoginError> {
         let (listeners, has_passwords) =
             (self.authenticator.listeners(), self.authenticator.checks_passwords());
         let is_reachable =
@@ -100,17 +100,17 @@ impl<S: Stream> Node<S> {
                 it.login.admits_anonymous(has_passwords) && !it.login.requires_certificate
             };
             if reachable.is_empty() || !listeners.iter().all(is_open) {
-                return Err(ReaderRefusal::NoLogin);
+                return Err(ArchiveLoginError::NoLogin);
             }
         } else if !reachable
             .iter()
             .any(|it| !it.requires_certificate && it.authentication != AuthMethod::None)
         {
-            return Err(ReaderRefusal::NoPasswordListener);
+            return Err(ArchiveLoginError::NoPasswordListener);
         }
         let now_ms = self.cluster_time_ms();
         match self.access.bans.matches(forced_id, user, &peer.to_string(), now_ms) {
-            true => Err(ReaderRefusal::Banned),
+            true => Err(ArchiveLoginError::Banned),
             false => Ok(()),
         }
     }
@@ -120,8 +120,8 @@ impl<S: Stream> Node<S> {
         &mut self,
         user: Option<&str>,
         peer: SocketAddr,
-        refusal: ReaderRefusal,
-    ) -> ReaderRefusal {
+        refusal: ArchiveLoginError,
+    ) -> ArchiveLoginError {
         self.authenticator.refused_readers += 1;
         let user = user.map(|name| String::from_iter(name.chars().take(256)));
         self.audit.record(

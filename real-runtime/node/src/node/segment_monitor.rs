@@ -26,7 +26,7 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_millis(500);
 const REQUESTS_MAX: usize = 256;
 
 /// Requests a comparison. The message is dropped when the core has the result.
-pub(super) type ComparisonTrigger = mpsc::Sender<oneshot::Sender<()>>;
+pub(super) type SegmentCheckTrigger = mpsc::Sender<oneshot::Sender<()>>;
 
 /// The length and modification time of each file. `None` if they cannot be read.
 type FileListing = BTreeMap<SegmentFile, Option<(u64, SystemTime)>>;

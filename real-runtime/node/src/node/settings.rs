@@ -2,7 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::access::bans::{self, BanIndex};
-use crate::access::{FileAccess, SettingUpdate, limits, qos0_upgrades, revocations, rules, users};
+use crate::access::{FileUsersAndRules, SettingUpdate, limits, qos0_upgrades, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
@@ -36,7 +36,7 @@ const BATCH_BYTES: usize = 512 << 10;
 
 /// Passes the admission limits and the fingerprints of revoked keys to the listeners. It is called
 /// while the node is borrowed.
-pub(crate) type TransportHook = Box<dyn Fn(AdmissionLimits, BTreeSet<String>)>;
+pub(crate) type ListenerUpdateHook = Box<dyn Fn(AdmissionLimits, BTreeSet<String>)>;
 
 /// The origin of a change to users or rules. A new password closes the user's connections only if it comes
 /// from the replicated settings.
@@ -56,7 +56,7 @@ pub(super) struct AccessState {
     pub(super) bans: BanIndex,
     /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
     protection: Option<ProtectionOptions>,
-    transport: Option<TransportHook>,
+    transport: Option<ListenerUpdateHook>,
     /// The client identifiers that block another user's clean start, each with its owner, who does not exist at
     /// this node.
     ownerless_sessions: BTreeMap<String, String>,
@@ -69,7 +69,7 @@ pub(super) struct AccessState {
 
 impl<S: Stream> Node<S> {
     /// Sets the configuration options that the replicated settings override or depend on.
-    pub fn configure_access(&mut self, config: &Config, listeners: Listeners, transport: TransportHook) {
+    pub fn configure_access(&mut self, config: &Config, listeners: Listeners, transport: ListenerUpdateHook) {
         self.authenticator.configure(config, listeners);
         self.access.protection = Some(config.protection.clone());
         self.access.transport = Some(transport);
@@ -110,7 +110,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// The users and rules of this node's files.
-    pub fn file_access(&self) -> &FileAccess {
+    pub fn file_access(&self) -> &FileUsersAndRules {
         &self.authenticator.files
     }
 
@@ -142,7 +142,7 @@ impl<S: Stream> Node<S> {
         self.authenticator.has_rules()
     }
 
-    /// See `FileAccess::digests`.
+    /// See `FileUsersAndRules::digests`.
     pub fn file_digests(&self) -> &[Vec<u8>; 2] {
         self.access.file_digests.get_or_init(|| self.file_access().digests())
     }
@@ -162,7 +162,7 @@ impl<S: Stream> Node<S> {
     /// If `plan` fails, or the change is not committed.
     pub async fn update_settings<T, E: From<AdminError>>(
         shared: &SharedNode<S>,
-        plan: impl Fn(&FileAccess, &Settings) -> Result<(Vec<SettingUpdate>, T), E>,
+        plan: impl Fn(&FileUsersAndRules, &Settings) -> Result<(Vec<SettingUpdate>, T), E>,
     ) -> Result<T, E> {
         for attempt in 1..=ATTEMPTS_MAX {
             let settings = shared.borrow().settings();

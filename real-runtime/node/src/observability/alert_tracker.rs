@@ -37,7 +37,7 @@ const OVERTAKING_TIME: Duration = Duration::from_secs(2);
 const REMINDER_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// The node on which the alert rules are evaluated.
-pub trait AlertHost {
+pub trait AlertMetricsSource {
     /// The node's metrics and cluster health for the alert rules. Omits metrics that are expensive
     /// to collect.
     fn alert_metrics(&self) -> (NodeView, Health);

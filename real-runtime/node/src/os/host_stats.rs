@@ -85,8 +85,8 @@ fn resident_and_file_bytes() -> Option<(u64, u64)> {
 fn dir_bytes(data: &Path) -> Option<u64> {
     const INLINE_FILES_MAX: usize = 256;
     const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
-    type Measurement = (Option<std::time::Instant>, Option<u64>);
-    static MEASURED: Mutex<BTreeMap<PathBuf, Measurement>> = Mutex::new(BTreeMap::new());
+    type CachedDirSize = (Option<std::time::Instant>, Option<u64>);
+    static MEASURED: Mutex<BTreeMap<PathBuf, CachedDirSize>> = Mutex::new(BTreeMap::new());
     let measured = || MEASURED.lock().unwrap_or_else(PoisonError::into_inner);
 
     if fs::read_dir(data).ok()?.nth(INLINE_FILES_MAX).is_none() {

@@ -9,7 +9,7 @@
 
 use super::frames::put_header;
 use broker_core::ids::NodeId;
-use broker_core::membership::{ClusterMetadata, MemberChange, Refusal};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberChangeError};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_common::address::Address;
 use serde::de::DeserializeOwned;
@@ -54,7 +54,7 @@ pub enum AdminResponse {
     Members(Box<ClusterMetadata>),
     /// The outcome of a membership change: the version of the cluster metadata that includes the
     /// change, or the reason why it was refused.
-    Changed(Result<u64, Refusal>),
+    Changed(Result<u64, MemberChangeError>),
     /// The membership change timed out. It may still take effect later.
     Undecided,
     /// The member cannot decode the request or does not support it.

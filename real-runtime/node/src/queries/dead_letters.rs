@@ -1,7 +1,7 @@
 //! Lists, resends and discards the dead letters in the shards that one member leads.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Visibility;
+use super::payload::PayloadVisibility;
 use crate::node::Node;
 use crate::node::member_calls::{MemberCall, ShardRead};
 use crate::production::ProductionNode;
@@ -19,7 +19,7 @@ const REMOVED_MAX: usize = 250;
 #[derive(Serialize, Deserialize)]
 pub struct ListDeadLetters {
     pub bridge: String,
-    pub reveal: Visibility,
+    pub reveal: PayloadVisibility,
     pub pager: Pager<u64>,
 }
 

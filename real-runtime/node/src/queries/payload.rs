@@ -14,7 +14,7 @@ pub(super) const PREVIEW_BYTES: usize = 100;
 /// The part of a payload that the caller may see.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Visibility {
+pub enum PayloadVisibility {
     Nothing,
     /// The first [`PREVIEW_BYTES`], and only if they are text.
     Preview,
@@ -22,14 +22,14 @@ pub enum Visibility {
     Bytes(usize),
 }
 
-impl Visibility {
+impl PayloadVisibility {
     pub(crate) fn apply(self, message: &Message) -> MessageDetails {
         let payload = &message.payload;
         let prefix = |bytes_max: usize| &payload[..payload.len().min(bytes_max)];
         let visible = match self {
-            Visibility::Nothing => None,
-            Visibility::Preview => Some(prefix(PREVIEW_BYTES)),
-            Visibility::Bytes(bytes_max) => Some(prefix(bytes_max)),
+            PayloadVisibility::Nothing => None,
+            PayloadVisibility::Preview => Some(prefix(PREVIEW_BYTES)),
+            PayloadVisibility::Bytes(bytes_max) => Some(prefix(bytes_max)),
         };
         let is_truncated = visible.unwrap_or_default().len() < payload.len();
         MessageDetails {
@@ -39,7 +39,7 @@ impl Visibility {
             bytes: payload.len() as u64,
             text: visible.and_then(|visible| as_text(visible, is_truncated)).map(str::to_owned),
             payload_base64: visible
-                .filter(|_| matches!(self, Visibility::Bytes(_)))
+                .filter(|_| matches!(self, PayloadVisibility::Bytes(_)))
                 .map(|visible| STANDARD.encode(visible)),
             is_truncated,
             arrived_ms: message.arrived_at().map(WallTime::as_millis),

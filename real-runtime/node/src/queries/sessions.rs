@@ -1,7 +1,7 @@
 //! Reads the sessions and queues in the shards that one member leads.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Visibility;
+use super::payload::PayloadVisibility;
 use super::search::SearchTerm;
 use super::stuck::{self, StuckMessageInfo};
 use crate::node::Node;
@@ -12,7 +12,7 @@ use crate::production::ProductionNode;
 use crate::util::clock;
 use broker_core::TopicFilter;
 use broker_core::codec::packet::SubscriptionOptions;
-use broker_core::internal::admin::browse::{GroupEntry, NodeBrowser, SessionEntry};
+use broker_core::internal::admin::browse::{NodeBrowser, SessionEntry, SharedGroupEntry};
 use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::view::ListPage;
@@ -107,7 +107,7 @@ impl ListSessions {
 /// An item of the session list.
 enum SessionRow<'n> {
     Session(SessionEntry<'n>),
-    Group(GroupEntry<'n>),
+    Group(SharedGroupEntry<'n>),
 }
 
 /// Finds the shared subscriptions with these filters, without queue sizes.
@@ -154,7 +154,7 @@ impl CountLocalSubscriptions {
 pub struct LookupClient {
     pub client: String,
     /// How to report queued messages. `None` skips the scan for them.
-    pub queued: Option<Visibility>,
+    pub queued: Option<PayloadVisibility>,
 }
 
 /// The response to [`LookupClient`]. Connection, session and queues can be on different members.
@@ -252,7 +252,7 @@ fn summary(session: SessionEntry<'_>, own: u32) -> SessionSummary {
     }
 }
 
-fn group_summary(group: &GroupEntry<'_>) -> SessionSummary {
+fn group_summary(group: &SharedGroupEntry<'_>) -> SessionSummary {
     let members = &group.members;
     SessionSummary {
         client: group.name.clone(),

@@ -1,6 +1,6 @@
 //! Finds and skips the message on which a session is stuck, in the shards that one member leads.
 
-use super::payload::Visibility;
+use super::payload::PayloadVisibility;
 use crate::node::Node;
 use crate::node::member_calls::MemberCall;
 use crate::production::ProductionNode;
@@ -25,7 +25,11 @@ pub struct StuckMessageInfo {
 }
 
 /// The message at which the most connections of `client` have ended.
-pub(super) fn find(browser: &NodeBrowser<'_>, client: &str, reveal: Visibility) -> Option<StuckMessageInfo> {
+pub(super) fn find(
+    browser: &NodeBrowser<'_>,
+    client: &str,
+    reveal: PayloadVisibility,
+) -> Option<StuckMessageInfo> {
     let candidates = browser.stuck_messages().filter(|stuck| stuck.client == client && stuck.is_blocking());
     let stuck = candidates.max_by_key(|stuck| stuck.closes)?;
     let message = stuck.message.map(|message| reveal.apply(message));

@@ -1,7 +1,7 @@
 //! Reads the retained messages and topic filters of one member.
 
 use super::page::{Pager, PartialPage};
-use super::payload::Visibility;
+use super::payload::PayloadVisibility;
 use super::search::SearchTerm;
 use crate::node::member_calls::ShardRead;
 use broker_core::TopicFilter;
@@ -35,7 +35,7 @@ pub fn parse_filter(text: &str) -> Result<TopicFilter, String> {
 pub struct ListRetained {
     pub filter: Option<String>,
     pub search: SearchTerm,
-    pub reveal: Visibility,
+    pub reveal: PayloadVisibility,
     pub pager: Pager<(bool, String)>,
 }
 

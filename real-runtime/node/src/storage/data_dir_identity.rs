@@ -196,15 +196,15 @@ pub fn verify(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<P
 
 /// The identity of a running member, without whose file the log cannot be opened again.
 #[derive(Debug)]
-pub(super) struct IdentityCopy {
+pub(super) struct IdentityFileBackup {
     dir: PathBuf,
     identity: DataDirIdentity,
 }
 
-impl IdentityCopy {
+impl IdentityFileBackup {
     /// Reads the file that startup has verified. `None` for a standalone node.
     pub(super) fn read(dir: &Path) -> Option<Self> {
-        Some(IdentityCopy { dir: dir.to_owned(), identity: read(dir).ok()?? })
+        Some(IdentityFileBackup { dir: dir.to_owned(), identity: read(dir).ok()?? })
     }
 
     /// Writes the file again if it is missing or has changed, and then returns its name and its damage.

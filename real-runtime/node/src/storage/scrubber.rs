@@ -4,7 +4,7 @@
 //! once.
 
 use super::IDENTITY_FILE;
-use super::data_dir_identity::IdentityCopy;
+use super::data_dir_identity::IdentityFileBackup;
 use super::inventory::{FileInventory, SPARE_PREFIX};
 use broker_core::wal::disk::{Disk, DiskErrorKind};
 use broker_core::wal::{SLICE_BYTES, ScrubState, Wal, WalError};
@@ -34,7 +34,7 @@ pub(super) struct WalScrubber {
     /// The files that differed from the inventory at `compared_at`.
     mismatches: BTreeMap<String, String>,
     compared_at: Instant,
-    identity: Option<IdentityCopy>,
+    identity: Option<IdentityFileBackup>,
     scrub: ScrubState,
     /// The latest damage by file name. It is reported until a whole pass has found the log intact.
     findings: BTreeMap<String, String>,
@@ -48,7 +48,7 @@ impl WalScrubber {
     /// Waits before the first pass, because recovery has just read the log.
     pub(super) fn new(inventory: Option<Arc<FileInventory>>) -> Self {
         WalScrubber {
-            identity: inventory.as_deref().map(FileInventory::dir).and_then(IdentityCopy::read),
+            identity: inventory.as_deref().map(FileInventory::dir).and_then(IdentityFileBackup::read),
             inventory,
             mismatches: BTreeMap::new(),
             compared_at: Instant::now(),
@@ -136,7 +136,8 @@ impl WalScrubber {
 
     /// Returns the pause before the next pass.
     fn finish_pass(&mut self) -> Duration {
-        if let Some((file, damage)) = self.identity.as_ref().and_then(IdentityCopy::restore_if_damaged) {
+        if let Some((file, damage)) = self.identity.as_ref().and_then(IdentityFileBackup::restore_if_damaged)
+        {
             self.findings.insert(file.to_owned(), damage);
             self.is_pass_clean = false;
         }

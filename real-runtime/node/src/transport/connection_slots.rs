@@ -31,10 +31,10 @@ struct ConnectionSlot {
 
 /// Protects a connection from eviction while a guard exists. At most half of the slots are protected.
 #[derive(Clone, Debug, Default)]
-pub struct EvictionGuard(Rc<GuardCount>);
+pub struct EvictionGuard(Rc<EvictionGuardCount>);
 
 #[derive(Debug, Default)]
-struct GuardCount {
+struct EvictionGuardCount {
     /// Each guard holds a clone, so the reference count shows whether any guard exists.
     token: Rc<()>,
 }

@@ -2,7 +2,7 @@
 
 use super::error::DatabaseError;
 use super::files::{WAL, sibling};
-use super::schema::{self, DatabaseContent};
+use super::schema::{self, SchemaState};
 use super::store::DatabaseStore;
 use super::{check_has_log, stamp, state, wal};
 use crate::status;
@@ -139,7 +139,7 @@ impl<'a> TemporaryCopy<'a> {
     }
 
     fn fill_from(&self, source: &Connection) -> Result<Connection, DatabaseError> {
-        if schema::check(source)? == DatabaseContent::Empty {
+        if schema::check(source)? == SchemaState::Empty {
             return Err(DatabaseError::Fatal("the database is empty".to_owned()));
         }
         File::options().write(true).open(&self.path)?.set_len(0)?;

@@ -8,7 +8,7 @@ use super::files::{DatabaseFiles, LOCK, WAL, sibling};
 use super::lock::{DatabaseLock, read_watermark};
 use super::stamp::{CommitId, CommitStamp};
 use super::state;
-use super::wal::{self, StampMatch};
+use super::wal::{self, WalOwnership};
 use crate::record::{GapRow, wall_ms};
 use rusqlite::{Connection, ErrorCode};
 use std::fs;
@@ -98,7 +98,7 @@ pub(crate) fn check_has_log(connection: &Connection, path: &Path) -> Result<(), 
         && read_watermark(previous)?.is_some_and(|(watermark, _)| watermark.position != stamp.position)
         && !wal::has_frames(path)?
         && wal::has_frames(previous)?
-        && wal::search(previous, stamp.position)? == StampMatch::Continues
+        && wal::search(previous, stamp.position)? == WalOwnership::Continues
     {
         return Err(DatabaseError::Fatal(format!(
             "the file was moved without its log, which can hold readings; close all programs that use the \

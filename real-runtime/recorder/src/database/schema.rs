@@ -61,7 +61,7 @@ CREATE TABLE IF NOT EXISTS recorder_staging (
 
 /// The content of a file that this version can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DatabaseContent {
+pub(crate) enum SchemaState {
     /// No tables yet.
     Empty,
     /// The tables of this version.
@@ -82,10 +82,10 @@ pub(crate) enum SchemaError {
 }
 
 /// Identifies the file without changing it.
-pub(crate) fn check(connection: &Connection) -> Result<DatabaseContent, SchemaError> {
+pub(crate) fn check(connection: &Connection) -> Result<SchemaState, SchemaError> {
     match read_header(connection) {
-        Ok((0, 0, 0)) => Ok(DatabaseContent::Empty),
-        Ok((APPLICATION_ID, VERSION, _)) => Ok(DatabaseContent::Current),
+        Ok((0, 0, 0)) => Ok(SchemaState::Empty),
+        Ok((APPLICATION_ID, VERSION, _)) => Ok(SchemaState::Current),
         Ok((archive::APPLICATION_ID, archive::VERSION, _)) => Err(SchemaError::Archive),
         Ok((APPLICATION_ID | archive::APPLICATION_ID, version, _)) if version > VERSION => {
             Err(SchemaError::Newer(version))

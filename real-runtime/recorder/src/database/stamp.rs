@@ -4,7 +4,7 @@
 //! from the original. Stamps make both visible: see [`super::wal`] and [`super::recovery`].
 
 use super::error::DatabaseError;
-use super::schema::{self, DatabaseContent, SchemaError};
+use super::schema::{self, SchemaError, SchemaState};
 use super::state;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
@@ -72,8 +72,8 @@ pub(super) fn position_in_file(path: &Path) -> Result<Option<CommitId>, Database
     // This tolerates a header that counts pages which an interrupted checkpoint has not written.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_WRITABLE_SCHEMA, true)?;
     match schema::check(&connection) {
-        Ok(DatabaseContent::Empty) => Ok(Some(CommitId::default())),
-        Ok(DatabaseContent::Current) => Ok(CommitStamp::read(&connection)
+        Ok(SchemaState::Empty) => Ok(Some(CommitId::default())),
+        Ok(SchemaState::Current) => Ok(CommitStamp::read(&connection)
             .ok()
             .map(|stamp| stamp.map(|it| it.position).unwrap_or_default())),
         Err(SchemaError::Sqlite(_)) => Ok(None),

@@ -8,7 +8,7 @@ use super::error::DatabaseError;
 use super::files::{self, DatabaseFiles, SidecarFiles};
 use super::lock::{CommitWatermark, DatabaseLock};
 use super::recovery;
-use super::schema::{self, DatabaseContent};
+use super::schema::{self, SchemaState};
 use super::stamp::{self, CommitId, CommitStamp};
 use super::{state, wal};
 use crate::record::GapRow;
@@ -86,8 +86,8 @@ impl DatabaseStore {
         // A copy by `VACUUM INTO` is not in WAL mode.
         connection.pragma_update(None, "journal_mode", "WAL")?;
         match content {
-            DatabaseContent::Empty => schema::create(&connection)?,
-            DatabaseContent::Current => schema::complete(&connection)?,
+            SchemaState::Empty => schema::create(&connection)?,
+            SchemaState::Current => schema::complete(&connection)?,
         }
         let name: Option<String> = state::get(&connection, state::NAME)?;
         let found = recovery::examine(&connection, &files, &lock, name.as_deref(), had_frames)?;

@@ -20,7 +20,7 @@ const READ_VERSION: (u64, u8) = (19, 2);
 
 /// What the stamps in a log say about a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StampMatch {
+pub(super) enum WalOwnership {
     Continues,
     Foreign,
     /// An older recorder or another program has written the log.
@@ -56,7 +56,7 @@ pub(super) fn check_owner(path: &Path, main: &File) -> Result<(), DatabaseError>
     }
     let position = stamp::position_in_file(path)?;
     let found = position.map(|position| search(path, position)).transpose()?;
-    if !is_in_wal_mode(main)? || found == Some(StampMatch::Foreign) {
+    if !is_in_wal_mode(main)? || found == Some(WalOwnership::Foreign) {
         return Err(foreign(path));
     }
     Ok(())
@@ -88,13 +88,13 @@ pub(super) fn blocked_message(path: &Path) -> String {
 }
 
 /// Looks for `position` in the log of the database at `path`. Its own log has it in the first commit.
-pub(super) fn search(path: &Path, position: CommitId) -> io::Result<StampMatch> {
+pub(super) fn search(path: &Path, position: CommitId) -> io::Result<WalOwnership> {
     let log = File::open(sibling(path, WAL))?;
     let read = |buffer: &mut [u8], offset: usize| match log.read_exact_at(buffer, offset as u64) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
         result => result.map(|()| true),
     };
-    let (mut header, mut found) = ([0; HEADER_BYTES], StampMatch::Unstamped);
+    let (mut header, mut found) = ([0; HEADER_BYTES], WalOwnership::Unstamped);
     if !read(&mut header, 0)? {
         return Ok(found);
     }
@@ -105,10 +105,10 @@ pub(super) fn search(path: &Path, position: CommitId) -> io::Result<StampMatch> 
     while read(&mut frame, offset)? && frame[8..16] == header[16..24] {
         let text = String::from_utf8_lossy(&frame);
         if text.contains(&wanted) {
-            return Ok(StampMatch::Continues);
+            return Ok(WalOwnership::Continues);
         }
         if text.contains(stamp::PREFIX) {
-            found = StampMatch::Foreign;
+            found = WalOwnership::Foreign;
         }
         offset += frame.len();
     }

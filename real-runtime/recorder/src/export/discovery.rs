@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// The priority of a message's fields. The highest rank is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct FieldRank {
+struct FieldEvictionRank {
     /// The number of fields in the message, plus the number of times that its topic has added fields.
     cost: usize,
     sequence: u64,
@@ -22,10 +22,10 @@ struct FieldRank {
 pub(super) struct ColumnDiscovery {
     has_elements: bool,
     /// Each name, with the lowest rank of the messages that have it.
-    names: BTreeMap<String, FieldRank>,
+    names: BTreeMap<String, FieldEvictionRank>,
     bytes: usize,
     /// The last evicted rank. Messages from this rank on are ignored.
-    cutoff: Option<FieldRank>,
+    cutoff: Option<FieldEvictionRank>,
     /// How often each topic has added fields.
     additions: Vec<usize>,
     sequence: u64,
@@ -61,7 +61,7 @@ impl ColumnDiscovery {
         let bytes: usize = names.iter().map(String::len).sum();
         let size = names.len().max(bytes / (BYTES_MAX / FIELDS_MAX));
         self.sequence += 1;
-        let rank = FieldRank { cost: size + self.additions[topic_index], sequence: self.sequence };
+        let rank = FieldEvictionRank { cost: size + self.additions[topic_index], sequence: self.sequence };
         if self.cutoff.is_some_and(|cutoff| rank >= cutoff) {
             return;
         }

@@ -192,12 +192,12 @@ impl WarningTally {
 
 /// The values of a column or a topic. Unexpected values matter only if there are also expected ones.
 #[derive(Clone, Default)]
-pub(super) struct ValueSeries {
+pub(super) struct UnexpectedValueTally {
     has_expected: bool,
     unexpected: WarningTally,
 }
 
-impl ValueSeries {
+impl UnexpectedValueTally {
     pub(super) fn add(&mut self, is_expected: bool, message: &Message<'_>, value: &[u8]) {
         if is_expected {
             self.has_expected = true;
@@ -216,11 +216,11 @@ pub(super) struct ExportWarnings {
     /// The columns in which each finding occurs.
     columns: BTreeMap<ExportWarning, BTreeSet<String>>,
     /// For each field, whether its values are numbers.
-    pub(super) numeric_fields: Vec<ValueSeries>,
+    pub(super) numeric_fields: Vec<UnexpectedValueTally>,
     /// For each topic, whether its payloads are numbers.
-    pub(super) numeric_payloads: Vec<ValueSeries>,
+    pub(super) numeric_payloads: Vec<UnexpectedValueTally>,
     /// For each topic, whether its payloads are JSON objects or arrays.
-    pub(super) json_payloads: Vec<ValueSeries>,
+    pub(super) json_payloads: Vec<UnexpectedValueTally>,
 }
 
 impl ExportWarnings {
@@ -228,9 +228,9 @@ impl ExportWarnings {
         ExportWarnings {
             tallies: BTreeMap::new(),
             columns: BTreeMap::new(),
-            numeric_fields: vec![ValueSeries::default(); fields],
-            numeric_payloads: vec![ValueSeries::default(); topics],
-            json_payloads: vec![ValueSeries::default(); topics],
+            numeric_fields: vec![UnexpectedValueTally::default(); fields],
+            numeric_payloads: vec![UnexpectedValueTally::default(); topics],
+            json_payloads: vec![UnexpectedValueTally::default(); topics],
         }
     }
 
@@ -263,7 +263,7 @@ impl ExportWarnings {
         for (finding, topics) in
             [(ExportWarning::MixedPayloads, numeric_payloads), (ExportWarning::WithoutFields, json_payloads)]
         {
-            for tally in topics.iter().filter_map(ValueSeries::exceptions) {
+            for tally in topics.iter().filter_map(UnexpectedValueTally::exceptions) {
                 let total = tallies.entry(finding).or_default();
                 total.count += tally.count;
                 total.first =

@@ -9,7 +9,7 @@
 
 use super::error::ExportError;
 use crate::database::check_has_log;
-use crate::database::schema::{self, DatabaseContent, SchemaError};
+use crate::database::schema::{self, SchemaError, SchemaState};
 use crate::sqlite_files::with_suffix;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
@@ -29,24 +29,24 @@ const READ_VERSION_OFFSET: u64 = 19;
 const READ_VERSION_ROLLBACK: u8 = 1;
 
 /// The size and modification time of a file.
-type FileState = (u64, SystemTime);
+type FileSizeAndMtime = (u64, SystemTime);
 
 /// The files of a database that no program has open in WAL mode.
 #[derive(PartialEq, Eq)]
 struct ClosedDatabaseState {
-    database: FileState,
+    database: FileSizeAndMtime,
     /// The WAL, unless it is missing or empty.
-    wal: Option<FileState>,
+    wal: Option<FileSizeAndMtime>,
 }
 
 pub(super) struct DbReader {
     path: PathBuf,
     inode: u64,
-    access: RefCell<ReadAccess>,
+    access: RefCell<ReadConnection>,
     pub(super) is_archive: bool,
 }
 
-struct ReadAccess {
+struct ReadConnection {
     connection: Connection,
     /// Set if the connection takes no locks.
     idle_state: Option<ClosedDatabaseState>,
@@ -61,7 +61,7 @@ impl DbReader {
             return Err(ExportError::Open(io::Error::other("it is not a regular file")));
         }
         DbReader {
-            access: ReadAccess::connect(&path)?.into(),
+            access: ReadConnection::connect(&path)?.into(),
             inode: metadata.ino(),
             path,
             is_archive: false,
@@ -74,14 +74,15 @@ impl DbReader {
     pub(super) fn open_own(path: &Path) -> Result<Self, ExportError> {
         let inode = fs::metadata(path).map_err(ExportError::Open)?.ino();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let access = ReadAccess { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
+        let access =
+            ReadConnection { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
         DbReader { access: access.into(), inode, path: path.to_owned(), is_archive: false }.identify()
     }
 
     fn identify(self) -> Result<Self, ExportError> {
         match self.read(|connection| Ok(schema::check(connection)))? {
-            Ok(DatabaseContent::Empty) => Err(ExportError::Empty),
-            Ok(DatabaseContent::Current) => Ok(self),
+            Ok(SchemaState::Empty) => Err(ExportError::Empty),
+            Ok(SchemaState::Current) => Ok(self),
             Err(SchemaError::Archive) => Ok(DbReader { is_archive: true, ..self }),
             Err(error) => Err(ExportError::Database(error)),
         }
@@ -114,12 +115,12 @@ impl DbReader {
             {
                 return Ok(result?);
             }
-            *access = ReadAccess::connect(&self.path)?;
+            *access = ReadConnection::connect(&self.path)?;
         }
     }
 }
 
-impl ReadAccess {
+impl ReadConnection {
     fn connect(path: &Path) -> Result<Self, ExportError> {
         // This also reports why the file cannot be opened, which SQLite does not.
         let has_rollback_journal = has_rollback_journal(path).map_err(ExportError::Open)?;
@@ -142,7 +143,7 @@ impl ReadAccess {
             connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
             connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
         }
-        Ok(ReadAccess { connection, idle_state })
+        Ok(ReadConnection { connection, idle_state })
     }
 }
 

@@ -45,7 +45,7 @@ use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
 use quorate_node::node::{
     JoinBundleSource, MemberConfig, Node, SharedNode, memory_monitor, pacing, segment_monitor,
 };
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::observability::audit::AuditLog;
 use quorate_node::observability::log;
 use quorate_node::os::fd_budget::FdBudget;

@@ -6,7 +6,7 @@ use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{BridgeOptions, Config, bridge_configs};
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::{Node, SharedNode};
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::transport::Stream;
 use quorate_node::transport::bridge_dialer::BridgeCredentials;
 use quorate_node::util::tasks::spawn_blocking;

@@ -59,7 +59,7 @@ pub(super) fn run(options: &Options) -> Result<String, Failure> {
 
 /// Runs one round. Returns one value per column of [`TITLES`].
 fn measure(node: &Brokers) -> Result<[f64; 4], Failure> {
-    let topics = (0..PUBLISHERS).map(|number| TopicClients::connect(node.endpoint().address(), number));
+    let topics = (0..PUBLISHERS).map(|number| FanOutClients::connect(node.endpoint().address(), number));
     let mut topics =
         topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect the clients", error))?;
     deliver(&mut topics, WARM_UP)?;
@@ -73,7 +73,7 @@ fn measure(node: &Brokers) -> Result<[f64; 4], Failure> {
 }
 
 /// Runs all publishers for `time`. Returns the number of deliveries.
-fn deliver(topics: &mut [TopicClients], time: Duration) -> Result<usize, Failure> {
+fn deliver(topics: &mut [FanOutClients], time: Duration) -> Result<usize, Failure> {
     let end = Instant::now() + time;
     let delivered: io::Result<usize> = thread::scope(|scope| {
         let threads: Vec<_> =
@@ -87,13 +87,13 @@ fn deliver(topics: &mut [TopicClients], time: Duration) -> Result<usize, Failure
 }
 
 /// A publisher and its subscribers.
-struct TopicClients {
+struct FanOutClients {
     topic: String,
     publisher: TcpStream,
     subscribers: Vec<TcpStream>,
 }
 
-impl TopicClients {
+impl FanOutClients {
     fn connect(address: SocketAddr, number: usize) -> io::Result<Self> {
         let topic = format!("cores/{number}");
         let subscribe = encoded(&subscribe_packet([topic.as_str()], QoS::AtMostOnce));
@@ -103,7 +103,7 @@ impl TopicClients {
             expect(&socket, SUBACK).map(|()| socket)
         };
         let subscribers = (0..SUBSCRIBERS).map(subscriber).collect::<io::Result<_>>()?;
-        Ok(TopicClients { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
+        Ok(FanOutClients { topic, publisher: connect(address, format!("publisher-{number}"))?, subscribers })
     }
 
     /// Publishes messages one at a time until `end`. After each message, waits for the first

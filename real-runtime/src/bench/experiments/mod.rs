@@ -21,7 +21,7 @@ mod strace;
 mod timed;
 mod year;
 
-use crate::args::{Args, Options, YearLength};
+use crate::args::{Args, Options, SoakTestLength};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_loadgen::proc_stats::host_description;
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
         Args { recorder: Some(messages), .. } => {
             runtime.block_on(large_state::backlog::recorder::run(options, *messages, payload_bytes))
         }
-        Args { year: Some(length), .. } => runtime.block_on(year::run(*length == YearLength::Short)),
+        Args { year: Some(length), .. } => runtime.block_on(year::run(*length == SoakTestLength::Short)),
         Args { storm: Some(devices), .. } => runtime.block_on(large_state::storm::run(options, *devices)),
         Args { handshakes: true, .. } => runtime.block_on(handshakes::run(options, executable)),
         Args { power_cut: Some(devices), .. } => {

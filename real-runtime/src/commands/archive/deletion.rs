@@ -7,7 +7,7 @@ use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
 use crate::commands::admin::confirm::{ConfirmFlag, nothing_matches};
 use crate::commands::admin::render::print_result;
 use clap::Args;
-use quorate_common::admin_types::archive::{Deletion, DeletionName, ReadingsDeleted};
+use quorate_common::admin_types::archive::{Deletion, DeletionSelector, ReadingsDeleted};
 use quorate_common::error::Failure;
 use quorate_common::escape::shell_word;
 use quorate_common::output::write_stderr;
@@ -83,7 +83,7 @@ fn no_reading(api: &mut ApiClient, deletion: &Deletion) -> Result<Failure, Failu
     Ok(nothing_matches(&selection))
 }
 
-pub(super) fn undelete(admin: &AdminOptions, name: &DeletionName) -> Result<(), Failure> {
+pub(super) fn undelete(admin: &AdminOptions, name: &DeletionSelector) -> Result<(), Failure> {
     let changed = admin.connect()?.delete(&with_query(PATH, name))?;
     let summary = format!(
         "withdrew the deletion of {}; `quorate archive import` can bring its readings back from a backup",

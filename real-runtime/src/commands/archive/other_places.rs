@@ -74,7 +74,7 @@ pub(super) fn outside_cluster() -> [ReadingLocation; 2] {
 
 /// The retained messages, queues and dead letters with readings of `deletion`. A failed search is listed as a place.
 pub(super) fn in_cluster(api: &mut ApiClient, deletion: &Deletion) -> Vec<ReadingLocation> {
-    let mut search = LocationSearch { api, deletion, places: Vec::new(), is_complete: true };
+    let mut search = ReadingLocationSearch { api, deletion, places: Vec::new(), is_complete: true };
     let results = [search.retained(), search.queues(), search.dead_letters()];
     let silent_node = (!search.is_complete).then(|| "a node did not respond".to_owned());
     let cause = results.into_iter().find_map(Result::err).map(|error| error.to_string()).or(silent_node);
@@ -82,14 +82,14 @@ pub(super) fn in_cluster(api: &mut ApiClient, deletion: &Deletion) -> Vec<Readin
     search.places.into_iter().chain(unknown.map(ReadingLocation::guess)).collect()
 }
 
-struct LocationSearch<'s> {
+struct ReadingLocationSearch<'s> {
     api: &'s mut ApiClient,
     deletion: &'s Deletion,
     places: Vec<ReadingLocation>,
     is_complete: bool,
 }
 
-impl LocationSearch<'_> {
+impl ReadingLocationSearch<'_> {
     fn retained(&mut self) -> Result<(), Failure> {
         let filter = &self.deletion.filter;
         let list = self.list(&with_query("/retained", &[("filter", filter)]), Some(RETAINED_MAX))?;

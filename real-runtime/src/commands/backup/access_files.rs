@@ -4,7 +4,7 @@
 use broker_core::internal::backup::SettingsEntries;
 use quorate_common::config::{AclRule, ConfigSource};
 use quorate_common::error::Failure;
-use quorate_node::access::{FileAccess, transfer};
+use quorate_node::access::{FileUsersAndRules, transfer};
 use quorate_node::auth::Passwords;
 use serde::Serialize;
 use std::fs::{DirBuilder, OpenOptions};
@@ -19,12 +19,12 @@ struct ExportedAcl {
 }
 
 /// Reads the password file and access rules of the configuration at `path`, if there is one.
-pub(super) fn read(path: Option<&Path>) -> Result<FileAccess, Failure> {
-    let Some(path) = path else { return Ok(FileAccess::default()) };
+pub(super) fn read(path: Option<&Path>) -> Result<FileUsersAndRules, Failure> {
+    let Some(path) = path else { return Ok(FileUsersAndRules::default()) };
     let config = ConfigSource::read(path)?.for_admin_command().parse()?;
     let passwords = config.password_file.as_deref().map(Passwords::read).transpose();
     let passwords = passwords.map_err(|error| Failure::run(error.to_string()))?;
-    Ok(FileAccess { passwords: passwords.map(Arc::new), acl: config.acl.into() })
+    Ok(FileUsersAndRules { passwords: passwords.map(Arc::new), acl: config.acl.into() })
 }
 
 /// Writes the users and rules of `settings` to the new directory `dir`, readable only by the owner.

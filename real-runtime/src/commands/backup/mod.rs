@@ -30,7 +30,7 @@ use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_common::sliced_writer::PeriodicSyncWriter;
 use quorate_common::{mosquitto_conf, text_file};
-use quorate_node::access::{FileAccess, archive, transfer};
+use quorate_node::access::{FileUsersAndRules, archive, transfer};
 use quorate_node::storage::file_disk::{FileDisk, sync_ancestors};
 use quorate_node::util::clock;
 use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
@@ -230,7 +230,12 @@ fn take(options: &BackupOptions, path: &Path) -> Result<Summary, Failure> {
     })
 }
 
-fn salvage(options: &BackupOptions, path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
+fn salvage(
+    options: &BackupOptions,
+    path: &Path,
+    id: u64,
+    files: &FileUsersAndRules,
+) -> Result<Summary, Failure> {
     let dirs = &options.data;
     let (mut salvage, mut progress) = (SalvagedData::new(utc_string), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;

@@ -30,24 +30,24 @@ pub(super) fn next_path(dir: &Path, now: WallTime) -> io::Result<PathBuf> {
 }
 
 /// The source of a backup's data.
-struct BackupSource {
+struct BackupDataSetInfo {
     /// The ID of the cluster or standalone node. Backups of earlier releases have none.
     origin: Option<String>,
     archive: Option<ArchivePolicy>,
 }
 
-impl BackupSource {
+impl BackupDataSetInfo {
     fn of(settings: &SettingsEntries) -> Self {
-        BackupSource { origin: transfer::origin_in(settings), archive: archive::policy_in(settings) }
+        BackupDataSetInfo { origin: transfer::origin_in(settings), archive: archive::policy_in(settings) }
     }
 
     /// `None` if the file is unreadable, so that its data set is unknown.
     fn read(path: &Path) -> Option<Self> {
-        Some(BackupSource::of(BackupReader::new(File::open(path).ok()?).ok()?.settings()))
+        Some(BackupDataSetInfo::of(BackupReader::new(File::open(path).ok()?).ok()?.settings()))
     }
 
     /// A restore into a cluster without an archive passes on the archive's ID, and so continues the data set.
-    fn is_same(&self, other: &BackupSource) -> bool {
+    fn is_same(&self, other: &BackupDataSetInfo) -> bool {
         match [self, other].map(|it| it.archive.as_ref().map(|policy| &policy.id)) {
             [Some(own), Some(theirs)] if own == theirs => true,
             [None, None] => self.origin == other.origin,
@@ -67,7 +67,7 @@ pub(super) fn rotate(
     keep: u16,
     prunes_archive: bool,
 ) -> Result<Vec<String>, Failure> {
-    let (dir, own) = (super::parent(new), BackupSource::of(settings));
+    let (dir, own) = (super::parent(new), BackupDataSetInfo::of(settings));
     let failure = |action: &str, path: &Path, error: io::Error| {
         Failure::run(format!(
             "wrote {}, but cannot {action} {}: {error}; check its permissions",
@@ -76,7 +76,8 @@ pub(super) fn rotate(
         ))
     };
     let backups = backup_directory::list(dir).map_err(|error| failure("list", dir, error))?;
-    let of_own = |path: PathBuf| BackupSource::read(&path).filter(|it| it.is_same(&own)).map(|it| (path, it));
+    let of_own =
+        |path: PathBuf| BackupDataSetInfo::read(&path).filter(|it| it.is_same(&own)).map(|it| (path, it));
     let mut kept = Vec::from_iter(backups.into_iter().filter_map(of_own));
     let surplus = kept.partition_point(|(path, _)| path < new).saturating_sub(usize::from(keep) - 1);
     let old = Vec::from_iter(kept.drain(..surplus).map(|(path, _)| path));

@@ -13,7 +13,7 @@ const DEV_PORT_MAX: i64 = 65_000;
 
 /// The cluster that [`DevOptions`] describe, with the defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DevArgs {
+pub(crate) struct DevClusterSettings {
     /// Number of nodes.
     pub nodes: u16,
     /// MQTT port of the first node. The other nodes use consecutive ports.
@@ -26,9 +26,9 @@ pub(crate) struct DevArgs {
     pub architecture: ArchitectureOption,
 }
 
-impl Default for DevArgs {
+impl Default for DevClusterSettings {
     fn default() -> Self {
-        DevArgs {
+        DevClusterSettings {
             nodes: 3,
             port: 1883,
             data: PathBuf::from("./quorate-dev"),
@@ -38,12 +38,12 @@ impl Default for DevArgs {
     }
 }
 
-impl DevArgs {
+impl DevClusterSettings {
     pub(crate) fn from_options(options: &DevOptions) -> Self {
-        let default = DevArgs::default();
+        let default = DevClusterSettings::default();
         let architecture = options.architecture.or_default();
         let nodes = if architecture == ArchitectureOption::Centralized { 1 } else { default.nodes };
-        DevArgs {
+        DevClusterSettings {
             architecture,
             nodes: options.nodes.unwrap_or(nodes),
             port: options.port.unwrap_or(default.port),

@@ -1,6 +1,6 @@
 //! Finds the monitoring addresses and data directories of `quorate dev`, for commands that are given no address.
 
-use super::args::DevArgs;
+use super::args::DevClusterSettings;
 use super::layout::{DASHBOARD_PORT_OFFSET, read_config};
 use quorate_common::address::Address;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 /// The loopback addresses at which the nodes of `quorate dev` may serve monitoring: first the
 /// addresses in the configurations under `args.data`, then those derived from `args.port`.
-pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
+pub(crate) fn dashboards(args: &DevClusterSettings) -> Vec<SocketAddr> {
     // Stop at the first configuration that is missing or unreadable. An unreadable one may belong
     // to another user's cluster.
     let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
@@ -20,20 +20,20 @@ pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
 }
 
 /// The data directories of the nodes of `quorate dev` under `args.data`.
-pub(crate) fn data_dirs(args: &DevArgs) -> Vec<PathBuf> {
+pub(crate) fn data_dirs(args: &DevClusterSettings) -> Vec<PathBuf> {
     let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
     configs.map(|config| config.data).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DevArgs, dashboards};
+    use super::{DevClusterSettings, dashboards};
     use std::fs;
 
     #[test]
     fn written_configurations_come_before_the_default_ports() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let args = DevArgs { data: folder.path().to_owned(), ..DevArgs::default() };
+        let args = DevClusterSettings { data: folder.path().to_owned(), ..DevClusterSettings::default() };
         let ports = || dashboards(&args).iter().map(|address| address.port()).collect::<Vec<_>>();
         assert_eq!(ports(), [2083, 2084, 2085]);
         for (node, listen) in [(1, "'127.0.0.1:5'"), (2, "'192.0.2.1:6'"), (3, "'127.0.0.1:7'")] {

@@ -12,7 +12,7 @@
 //! The nodes of the first start are the cluster's founders. If a later start requests more nodes,
 //! the additional nodes join the existing cluster.
 
-use super::args::DevArgs;
+use super::args::DevClusterSettings;
 use super::previous_run;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::prepare::VALIDATION_SECTION;
@@ -70,13 +70,13 @@ pub(super) struct DevClusterDir {
     pub(super) lock: DirLock,
 }
 
-fn is_federated(args: &DevArgs) -> bool {
+fn is_federated(args: &DevClusterSettings) -> bool {
     args.architecture.federation(ForwardPolicy::default(), PartitionPolicy::default()).is_some()
 }
 
 /// Validates `args` and `--replicas`, locks the cluster directory, and writes the node
 /// configurations.
-pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<DevClusterDir, Failure> {
+pub(super) fn prepare(args: &DevClusterSettings, replicas: Option<u8>) -> Result<DevClusterDir, Failure> {
     if replicas.is_some() && !args.architecture.is_replicated() {
         return Err(Failure::usage(format!(
             "the {} architecture has no replicas; omit --replicas",
@@ -150,7 +150,7 @@ pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, 
 }
 
 /// The founding members of the existing cluster, or all nodes if the cluster is new.
-fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
+fn founders(args: &DevClusterSettings, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
     if is_federated(args) {
         // The federated architectures cannot add members later, so every node is a founding member.
         return Ok((1..=args.nodes).collect_btree());
@@ -165,7 +165,7 @@ fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
 /// Rejects a `--port` that would change the peer address of a joined node, because the other
 /// members have recorded its old address.
 fn check_joined<'a>(
-    args: &DevArgs,
+    args: &DevClusterSettings,
     folder: &Path,
     mut joined: impl Iterator<Item = &'a u16>,
 ) -> Result<(), Failure> {
@@ -183,16 +183,16 @@ fn check_joined<'a>(
     })
 }
 
-fn mqtt_address(args: &DevArgs, number: u16) -> SocketAddr {
+fn mqtt_address(args: &DevClusterSettings, number: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, args.port + number - 1).into()
 }
 
-fn peer_address(args: &DevArgs, number: u16) -> SocketAddr {
+fn peer_address(args: &DevClusterSettings, number: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, args.port + PEER_PORT_OFFSET + number - 1).into()
 }
 
 /// The dashboard address of a node, or `None` if the port is taken. The dashboard is optional.
-fn dashboard_address(args: &DevArgs, number: u16) -> Option<SocketAddr> {
+fn dashboard_address(args: &DevClusterSettings, number: u16) -> Option<SocketAddr> {
     let address = (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + number - 1).into();
     TcpListener::bind(address).is_ok().then_some(address)
 }
@@ -214,7 +214,7 @@ fn nodes_in(folder: &Path) -> io::Result<BTreeSet<u16>> {
 
 /// Checks that all MQTT and peer ports are free. A node would detect a conflict too, but only after
 /// the other nodes had started.
-fn check_ports(args: &DevArgs) -> Result<(), Failure> {
+fn check_ports(args: &DevClusterSettings) -> Result<(), Failure> {
     for number in 1..=args.nodes {
         for address in [mqtt_address(args, number), peer_address(args, number)] {
             let Err(error) = TcpListener::bind(address) else { continue };
@@ -247,7 +247,7 @@ fn create_secret(path: &Path) -> io::Result<()> {
 }
 
 fn configuration(
-    args: &DevArgs,
+    args: &DevClusterSettings,
     folder: &Path,
     number: u16,
     founders: &BTreeSet<u16>,
@@ -308,7 +308,8 @@ fn configuration(
 #[cfg(test)]
 mod tests {
     use super::{
-        ArchitectureOption, DevArgs, DevClusterDir, DevNode, Failure, Ipv4Addr, PEER_PORT_OFFSET, TcpListener,
+        ArchitectureOption, DevClusterDir, DevClusterSettings, DevNode, Failure, Ipv4Addr, PEER_PORT_OFFSET,
+        TcpListener,
     };
     use quorate_common::config::Config;
     use quorate_common::secret::Secret;
@@ -319,13 +320,13 @@ mod tests {
     use std::path::Path;
     use std::sync::atomic::{AtomicU16, Ordering};
 
-    fn prepare(args: &DevArgs) -> Result<DevClusterDir, Failure> {
+    fn prepare(args: &DevClusterSettings) -> Result<DevClusterDir, Failure> {
         super::prepare(args, None)
     }
 
     /// Arguments for `quorate dev` with free ports that no other test gets. They are below the ephemeral range,
     /// where the closed connections of earlier tests occupy ports for a minute.
-    fn args(folder: &Path, nodes: u16) -> DevArgs {
+    fn args(folder: &Path, nodes: u16) -> DevClusterSettings {
         static NEXT_PORT: AtomicU16 = AtomicU16::new(12_000);
         // Test a port by connecting, not by binding: a child process that another thread is spawning would
         // briefly inherit the listening socket and keep the port in use.
@@ -333,7 +334,7 @@ mod tests {
         let port = iter::repeat_with(|| NEXT_PORT.fetch_add(300, Ordering::Relaxed))
             .find(|first| (*first..first + 5).all(|port| is_free(port) && is_free(port + PEER_PORT_OFFSET)))
             .expect("the iterator is endless");
-        DevArgs { nodes, port, data: folder.join("dev"), ..DevArgs::default() }
+        DevClusterSettings { nodes, port, data: folder.join("dev"), ..DevClusterSettings::default() }
     }
 
     fn config(node: &DevNode) -> Config {
@@ -366,7 +367,7 @@ mod tests {
 
     #[test]
     fn a_folder_keeps_the_replica_count_that_it_was_founded_with() {
-        let count = |args: &DevArgs, replicas| {
+        let count = |args: &DevClusterSettings, replicas| {
             let nodes = super::prepare(args, replicas).expect("free ports").nodes;
             config(nodes.last().expect("a node")).cluster.expect("a cluster member").replicas
         };
@@ -381,11 +382,11 @@ mod tests {
     fn an_impossible_replica_count_is_refused_before_anything_is_written() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 3);
-        let error_of = |args: &DevArgs, count| {
+        let error_of = |args: &DevClusterSettings, count| {
             super::prepare(args, Some(count)).expect_err("the arguments are invalid").to_string()
         };
         assert!(error_of(&args, 4).contains("needs 4 nodes"));
-        let flooding = DevArgs { architecture: ArchitectureOption::Flooding, ..args.clone() };
+        let flooding = DevClusterSettings { architecture: ArchitectureOption::Flooding, ..args.clone() };
         assert!(error_of(&flooding, 3).contains("has no replicas"));
         assert!(!args.data.exists());
     }
@@ -430,7 +431,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let args = args(folder.path(), 2);
         prepare(&args).expect("free ports");
-        let more = DevArgs { nodes: 4, ..args };
+        let more = DevClusterSettings { nodes: 4, ..args };
         for _ in 0..2 {
             let nodes = prepare(&more).expect("free ports").nodes;
             let joins: Vec<bool> = nodes.iter().map(|node| node.joins_at.is_some()).collect();
@@ -443,7 +444,7 @@ mod tests {
                 assert!(node.joins_at.is_none_or(|address| Some(address) == cluster.listen.socket_addr()));
             }
         }
-        let elsewhere = DevArgs { port: more.port + 10, ..more.clone() };
+        let elsewhere = DevClusterSettings { port: more.port + 10, ..more.clone() };
         let refused = prepare(&elsewhere).expect_err("the peer address would change").to_string();
         assert!(
             refused.contains(&format!("expect it at that address; pass --port {}", more.port)),

@@ -9,7 +9,7 @@ mod log_filter;
 mod previous_run;
 mod supervise;
 
-pub(super) use args::{DevArgs, DevOptions};
+pub(super) use args::{DevClusterSettings, DevOptions};
 pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::output::start_queues;
@@ -28,12 +28,12 @@ use tokio::sync::oneshot;
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &DevOptions) -> Result<(), Failure> {
     let log_filter = (stderr().is_terminal() && !options.verbose).then(LogFilter::default);
-    run(&DevArgs::from_options(options), options.replicas.count, log_filter)
+    run(&DevClusterSettings::from_options(options), options.replicas.count, log_filter)
 }
 
 /// Runs the subcommand with its defaults.
 pub(super) fn execute_default() -> Result<(), Failure> {
-    run(&DevArgs::default(), None, None)
+    run(&DevClusterSettings::default(), None, None)
 }
 
 /// Runs the nodes until SIGINT or SIGTERM, then shuts them down gracefully. If this process is
@@ -44,7 +44,11 @@ pub(super) fn execute_default() -> Result<(), Failure> {
 ///
 /// # Errors
 /// If a port is in use, the data belongs to another cluster, or a node fails to start.
-fn run(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> Result<(), Failure> {
+fn run(
+    args: &DevClusterSettings,
+    replicas: Option<u8>,
+    log_filter: Option<LogFilter>,
+) -> Result<(), Failure> {
     let program = program()?;
     let DevClusterDir { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     let _flush_at_exit = start_queues(|count| {

@@ -5,7 +5,7 @@
 //! groups must therefore have the same rules on all listeners that admit it.
 
 use super::conf::{MosquittoConf, MosquittoVersion};
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::dynamic_security::{self, DynamicSecurity};
 use super::files::OutputFiles;
 use super::listeners::{ImportedListener, UserNameSource};
@@ -84,7 +84,7 @@ pub(super) fn convert(
 
 impl AccessSources<'_> {
     /// The converted file of dynamic security, if `line` names that file.
-    fn dynamic(&self, line: &Directive) -> Option<&DynamicSecurity> {
+    fn dynamic(&self, line: &MosquittoOptionLine) -> Option<&DynamicSecurity> {
         self.dynamic.as_ref().filter(|dynamic| dynamic.path == line.value)
     }
 }
@@ -92,8 +92,8 @@ impl AccessSources<'_> {
 /// The line that names the file of dynamic security, if a listener uses that plugin.
 fn dynamic_security_file<'a>(
     listeners: &'a [ImportedListener<'_>],
-) -> Result<Option<&'a Directive>, Failure> {
-    let mut first: Option<&Directive> = None;
+) -> Result<Option<&'a MosquittoOptionLine>, Failure> {
+    let mut first: Option<&MosquittoOptionLine> = None;
     for ImportedListener { security, .. } in listeners {
         let Some(line) = security.single(DYNAMIC_SECURITY)? else { continue };
         if let Some(other) = security.peek("password_file").or(security.peek("acl_file")) {
@@ -115,7 +115,7 @@ fn common_file<'a, T: Clone + PartialEq>(
     listeners: impl Iterator<Item = &'a ImportedListener<'a>>,
     option: &str,
     cache: &mut BTreeMap<&'a str, T>,
-    read: impl Fn(&Directive) -> Result<T, Failure>,
+    read: impl Fn(&MosquittoOptionLine) -> Result<T, Failure>,
 ) -> Result<Option<T>, Failure> {
     let lines = listeners.map(|ImportedListener { security, .. }| {
         Ok(security.single(option)?.or(security.peek(DYNAMIC_SECURITY)))
@@ -138,7 +138,7 @@ fn common_file<'a, T: Clone + PartialEq>(
 }
 
 /// Reads a password or ACL file, and reports line endings that mosquitto does not recognize.
-fn read_file(directive: &Directive, locator: &FileLocator) -> Result<(PathBuf, String), Failure> {
+fn read_file(directive: &MosquittoOptionLine, locator: &FileLocator) -> Result<(PathBuf, String), Failure> {
     let (path, text) = locator.read(directive)?;
     if text_file::has_cr_endings(&text) {
         directive.widens_access(format!(
@@ -151,7 +151,7 @@ fn read_file(directive: &Directive, locator: &FileLocator) -> Result<(PathBuf, S
 }
 
 /// Reads a password file. Like mosquitto, this skips invalid lines.
-fn read_users(directive: &Directive, locator: &FileLocator) -> Result<PasswordHashes, Failure> {
+fn read_users(directive: &MosquittoOptionLine, locator: &FileLocator) -> Result<PasswordHashes, Failure> {
     let (path, text) = read_file(directive, locator)?;
     let mut users = PasswordHashes::new();
     for (line, number) in text_file::lines(&text).zip(1_usize..) {
@@ -184,7 +184,7 @@ fn convert_rules(
     let anonymous = || listeners.iter().filter(|listener| listener.admits_anonymous);
     let named = || listeners.iter().filter(|listener| listener.authentication != UserNameSource::None);
     let mut cache = BTreeMap::new();
-    let read = |line: &Directive| match sources.dynamic(line) {
+    let read = |line: &MosquittoOptionLine| match sources.dynamic(line) {
         Some(dynamic) => Ok(dynamic.rules.clone()),
         None => read_rules(line, users, sources),
     };
@@ -219,7 +219,7 @@ fn convert_rules(
 }
 
 /// Fails if `rules` depend on a user name, which Quorate ignores on a listener without authentication.
-fn check_unverified_names(acl_file: &Directive, rules: &[AclRule]) -> Result<(), Failure> {
+fn check_unverified_names(acl_file: &MosquittoOptionLine, rules: &[AclRule]) -> Result<(), Failure> {
     let mut by_user: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for rule in rules {
         if let Some(user) = &rule.user {
@@ -283,7 +283,7 @@ fn allow_all() -> Vec<AclRule> {
 }
 
 fn read_rules(
-    directive: &Directive,
+    directive: &MosquittoOptionLine,
     users: &PasswordHashes,
     sources: &AccessSources<'_>,
 ) -> Result<Vec<AclRule>, Failure> {

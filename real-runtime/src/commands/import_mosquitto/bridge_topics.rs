@@ -4,7 +4,7 @@
 //! line. In Quorate the first matching rule decides both the mapping and the highest outgoing QoS. So
 //! the lines with prefixes come first, and an overlap with a higher QoS gets a rule of its own.
 
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use broker_core::TopicFilter;
 use broker_core::codec::QoS;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -17,7 +17,7 @@ use toml_edit::{Array, InlineTable, Table, Value, value};
 /// One direction of a `topic` line.
 #[derive(Clone)]
 struct BridgeTopicRule<'a> {
-    line: &'a Directive,
+    line: &'a MosquittoOptionLine,
     /// The filter of the subscription at the source, with its prefix.
     source: TopicFilter,
     pattern: String,
@@ -29,7 +29,7 @@ struct BridgeTopicRule<'a> {
 /// Sets `out` and `in` in `table`, and returns the local filters of the outgoing rules.
 pub(super) fn convert(
     section: &ConfSection,
-    origin: &Directive,
+    origin: &MosquittoOptionLine,
     table: &mut Table,
 ) -> Result<BTreeMap<TopicFilter, QoS>, Failure> {
     let (mut outgoing, mut incoming) = (Vec::new(), Vec::new());
@@ -52,7 +52,7 @@ pub(super) fn convert(
 
 /// Parses `topic PATTERN [DIRECTION [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]` into its outgoing and its
 /// incoming rule.
-fn parse(line: &Directive) -> Result<[Option<BridgeTopicRule<'_>>; 2], Failure> {
+fn parse(line: &MosquittoOptionLine) -> Result<[Option<BridgeTopicRule<'_>>; 2], Failure> {
     // Since mosquitto 2.1, a pattern with a space can be quoted.
     let quoted = line.value.strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let words: Vec<&str> = match quoted.filter(|(pattern, _)| pattern.contains(' ')) {

@@ -1,7 +1,7 @@
 //! Converts `connection` sections to `[[bridge]]` tables, with the defaults of mosquitto.
 
 use super::bridge_topics;
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::files::OutputFiles;
 use super::locator::FileLocator;
 use super::tls::{TlsIdentity, TrustedCas};
@@ -70,7 +70,7 @@ pub(super) fn convert(
 
 struct ImportedBridge<'a> {
     section: &'a ConfSection,
-    origin: &'a Directive,
+    origin: &'a MosquittoOptionLine,
     table: Table,
 }
 
@@ -156,7 +156,7 @@ impl ImportedBridge<'_> {
                  publish with a message expiry",
             );
         }
-        let keep_alive_s = section.last("keepalive_interval").map_or(Ok(60), Directive::integer)?;
+        let keep_alive_s = section.last("keepalive_interval").map_or(Ok(60), MosquittoOptionLine::integer)?;
         table["keep_alive_s"] = value(keep_alive_s.clamp(5, u16::MAX.into()));
         if let Some((_, limit)) = section.limit("bridge_max_packet_size")? {
             table["packet_bytes_max"] = value(limit.min(PACKET_BYTES_MAX.into()));
@@ -207,7 +207,7 @@ impl ImportedBridge<'_> {
         let lines: Vec<_> = CA_OPTIONS.iter().flat_map(|option| section.all(option)).collect();
         let os_certs = section.enabled("bridge_tls_use_os_certs")?;
         if lines.is_empty() && os_certs.is_none() {
-            let has_tls_port = |line: &&Directive| line.words().any(|word| word.ends_with(":8883"));
+            let has_tls_port = |line: &&MosquittoOptionLine| line.words().any(|word| word.ends_with(":8883"));
             if let Some(line) = section.single("address")?.filter(has_tls_port) {
                 line.note(
                     "the bridge has no CA, so mosquitto does not encrypt it, although 8883 is the port for TLS; \

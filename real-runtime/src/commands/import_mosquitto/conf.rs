@@ -1,6 +1,6 @@
 //! Reads `mosquitto.conf` and its included files, and groups their lines as mosquitto does.
 
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::locator::{self, FileLocator};
 use super::plugins::{DYNAMIC_SECURITY, MosquittoPlugin};
 use super::unsupported;
@@ -43,7 +43,7 @@ pub(super) struct MosquittoConf {
     /// Each use of a plugin: its index in `plugins`, and the section that it applies to.
     plugin_uses: Vec<(usize, TargetSection)>,
     /// All lines, in the order in which they were read.
-    directives: Vec<Rc<Directive>>,
+    directives: Vec<Rc<MosquittoOptionLine>>,
 }
 
 /// The section that a line belongs to.
@@ -65,7 +65,7 @@ struct ParserCursor {
 }
 
 /// A line, with the number of its file in the order of reading.
-type ConfLine = (usize, Rc<Directive>, OptionScope);
+type ConfLine = (usize, Rc<MosquittoOptionLine>, OptionScope);
 
 impl MosquittoConf {
     pub(super) fn read(
@@ -143,7 +143,7 @@ impl MosquittoConf {
     /// Adds a line to its section.
     fn group(
         &mut self,
-        directive: Rc<Directive>,
+        directive: Rc<MosquittoOptionLine>,
         scope: OptionScope,
         cursor: &mut ParserCursor,
     ) -> Result<(), Failure> {
@@ -201,7 +201,7 @@ impl MosquittoConf {
     /// `security` is the section that a `plugin` line applies to.
     fn group_plugin_line(
         &mut self,
-        directive: Rc<Directive>,
+        directive: Rc<MosquittoOptionLine>,
         security: TargetSection,
         cursor: &mut ParserCursor,
     ) -> Result<(), Failure> {
@@ -247,7 +247,7 @@ impl MosquittoConf {
         &mut self,
         path: &Path,
         line: (usize, &str, &str),
-    ) -> Result<(Rc<Directive>, OptionScope), Failure> {
+    ) -> Result<(Rc<MosquittoOptionLine>, OptionScope), Failure> {
         let (number, word, value) = line;
         let Some((name, scope)) = mosquitto_conf::option(word) else {
             // Quote the word only up to `:` or `=`, in case a file of secrets was passed by mistake.
@@ -258,7 +258,7 @@ impl MosquittoConf {
                 path.display()
             ))));
         };
-        let directive = Rc::new(Directive::new(name, line, path, self.accepts_wider_access));
+        let directive = Rc::new(MosquittoOptionLine::new(name, line, path, self.accepts_wider_access));
         if let Some(reason) = unsupported::refusal(name) {
             return Err(directive.error(reason));
         }
@@ -287,7 +287,7 @@ impl MosquittoConf {
 
     fn include(
         &mut self,
-        directive: &Directive,
+        directive: &MosquittoOptionLine,
         locator: Option<&FileLocator>,
         lines: &mut Vec<ConfLine>,
     ) -> Result<(), Failure> {
@@ -309,7 +309,7 @@ impl MosquittoConf {
     }
 }
 
-fn needs_2_1(directive: &Rc<Directive>) -> bool {
+fn needs_2_1(directive: &Rc<MosquittoOptionLine>) -> bool {
     match directive.name {
         "plugin" => MosquittoPlugin::new(directive.clone()).needs_2_1(),
         "protocol" => directive.word() == "http_api",

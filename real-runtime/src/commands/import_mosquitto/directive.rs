@@ -15,7 +15,7 @@ const NOTES_MAX: usize = 1_000;
 
 /// One option line of `mosquitto.conf`. It records whether the import used it, and any differences from
 /// mosquitto, so that the import's report cannot miss a line.
-pub(super) struct Directive {
+pub(super) struct MosquittoOptionLine {
     pub(super) name: &'static str,
     pub(super) value: String,
     /// The option as written.
@@ -31,14 +31,14 @@ pub(super) struct Directive {
     widenings: RefCell<Vec<String>>,
 }
 
-impl Directive {
+impl MosquittoOptionLine {
     pub(super) fn new(
         name: &'static str,
         (line, word, value): (usize, &str, &str),
         file: &Path,
         accepts_wider_access: bool,
     ) -> Self {
-        Directive {
+        MosquittoOptionLine {
             name,
             value: value.to_owned(),
             spelling: word.to_owned(),
@@ -131,15 +131,15 @@ impl Directive {
 
 /// The directives of the broker, of one listener or of one bridge. A lookup marks them as used.
 #[derive(Default)]
-pub(super) struct ConfSection(BTreeMap<&'static str, Vec<Rc<Directive>>>);
+pub(super) struct ConfSection(BTreeMap<&'static str, Vec<Rc<MosquittoOptionLine>>>);
 
 impl ConfSection {
-    pub(super) fn push(&mut self, directive: Rc<Directive>) {
+    pub(super) fn push(&mut self, directive: Rc<MosquittoOptionLine>) {
         self.push_as(directive.name, directive);
     }
 
     /// Adds a directive that has the effect of the option `name`.
-    pub(super) fn push_as(&mut self, name: &'static str, directive: Rc<Directive>) {
+    pub(super) fn push_as(&mut self, name: &'static str, directive: Rc<MosquittoOptionLine>) {
         self.0.entry(name).or_default().push(directive);
     }
 
@@ -153,21 +153,21 @@ impl ConfSection {
     }
 
     /// The last directive of this name, without marking it as used.
-    pub(super) fn peek(&self, name: &str) -> Option<&Directive> {
+    pub(super) fn peek(&self, name: &str) -> Option<&MosquittoOptionLine> {
         self.0.get(name)?.last().map(Rc::as_ref)
     }
 
-    pub(super) fn all(&self, name: &str) -> Vec<&Directive> {
+    pub(super) fn all(&self, name: &str) -> Vec<&MosquittoOptionLine> {
         self.0.get(name).into_iter().flatten().map(|directive| directive.mark_used()).collect()
     }
 
     /// An option whose last value applies.
-    pub(super) fn last(&self, name: &str) -> Option<&Directive> {
+    pub(super) fn last(&self, name: &str) -> Option<&MosquittoOptionLine> {
         self.all(name).pop()
     }
 
     /// An option that mosquitto accepts only once, such as a path.
-    pub(super) fn single(&self, name: &str) -> Result<Option<&Directive>, Failure> {
+    pub(super) fn single(&self, name: &str) -> Result<Option<&MosquittoOptionLine>, Failure> {
         let all = self.all(name);
         match all.iter().find(|directive| directive.value != all[0].value) {
             Some(second) => Err(second.error("an earlier line sets another value; remove one of the two")),
@@ -176,16 +176,16 @@ impl ConfSection {
     }
 
     pub(super) fn boolean(&self, name: &str, default: bool) -> Result<bool, Failure> {
-        self.last(name).map_or(Ok(default), Directive::boolean)
+        self.last(name).map_or(Ok(default), MosquittoOptionLine::boolean)
     }
 
     /// A boolean option, if it is true.
-    pub(super) fn enabled(&self, name: &str) -> Result<Option<&Directive>, Failure> {
+    pub(super) fn enabled(&self, name: &str) -> Result<Option<&MosquittoOptionLine>, Failure> {
         Ok(if self.boolean(name, false)? { self.peek(name) } else { None })
     }
 
     /// A limit with its value, unless that is zero or negative, which means no limit.
-    pub(super) fn limit(&self, name: &str) -> Result<Option<(&Directive, i64)>, Failure> {
+    pub(super) fn limit(&self, name: &str) -> Result<Option<(&MosquittoOptionLine, i64)>, Failure> {
         let Some(directive) = self.last(name) else { return Ok(None) };
         let value = directive.integer()?.min(u32::MAX.into());
         Ok((value > 0).then_some((directive, value)))

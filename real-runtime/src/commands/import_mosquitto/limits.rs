@@ -1,6 +1,6 @@
 //! Converts the limits that `mosquitto.conf` sets. All others keep the defaults of Quorate.
 
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::listeners::ImportedListener;
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::backup::mosquitto::RequiredLimits;
@@ -114,7 +114,7 @@ fn limit_or_default<'a>(
     global: &'a ConfSection,
     name: &str,
     counterpart: &str,
-) -> Result<Option<(&'a Directive, i64)>, Failure> {
+) -> Result<Option<(&'a MosquittoOptionLine, i64)>, Failure> {
     let limit = global.limit(name)?;
     if let Some(line) = global.peek(name).filter(|_| limit.is_none()) {
         line.note(format!("Quorate always has a limit; see `limits.{counterpart}`"));
@@ -122,7 +122,7 @@ fn limit_or_default<'a>(
     Ok(limit)
 }
 
-fn clamp(line: &Directive, limit: i64, min: i64, max: i64) -> i64 {
+fn clamp(line: &MosquittoOptionLine, limit: i64, min: i64, max: i64) -> i64 {
     let clamped = limit.clamp(min, max);
     if clamped != limit {
         line.note(format!("the limit becomes {clamped}, the nearest value that Quorate accepts"));
@@ -131,7 +131,7 @@ fn clamp(line: &Directive, limit: i64, min: i64, max: i64) -> i64 {
 }
 
 /// Parses a duration such as `14d` in mosquitto's syntax. Unlike in Quorate's, the unit `m` is a month.
-fn seconds(line: &Directive) -> Result<i64, Failure> {
+fn seconds(line: &MosquittoOptionLine) -> Result<i64, Failure> {
     const DAY: i64 = 86_400;
     const UNITS: [(char, i64); 6] =
         [('s', 1), ('h', 3_600), ('d', DAY), ('w', 7 * DAY), ('m', 30 * DAY), ('y', 365 * DAY)];

@@ -1,7 +1,7 @@
 //! Converts listeners to `[[listener]]` tables, with the defaults of mosquitto 2.
 
 use super::conf::MosquittoConf;
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::files::OutputFiles;
 use super::locator::FileLocator;
 use super::plugins::DYNAMIC_SECURITY;
@@ -26,7 +26,7 @@ pub(super) enum UserNameSource {
 
 pub(super) struct ImportedListener<'a> {
     /// The line that opens the listener. `None` if the configuration has no such line.
-    pub(super) origin: Option<&'a Directive>,
+    pub(super) origin: Option<&'a MosquittoOptionLine>,
     pub(super) section: &'a ConfSection,
     pub(super) security: ConfSection,
     pub(super) authentication: UserNameSource,
@@ -52,7 +52,7 @@ pub(super) fn convert<'a>(
     files: &mut OutputFiles,
 ) -> Result<Vec<ImportedListener<'a>>, Failure> {
     let (mut listeners, mut first_skipped) = (Vec::new(), None);
-    let mut skip = |line: &Directive, reason: &str| {
+    let mut skip = |line: &MosquittoOptionLine, reason: &str| {
         line.note(format!("the listener is left out: {reason}"));
         first_skipped.get_or_insert_with(|| line.error(reason));
     };
@@ -107,8 +107,9 @@ pub(super) fn origins<'a>(listeners: &[ImportedListener<'a>]) -> Result<BTreeSet
         |section: &&ConfSection| section.peek("protocol").is_some_and(|line| line.word() == "websockets");
     let sections = listeners.iter().map(|listener| listener.section).filter(is_websocket);
     let lists: Vec<_> = sections.map(|section| section.all("websockets_origin")).collect();
-    let values =
-        |lines: &[&'a Directive]| -> BTreeSet<_> { lines.iter().map(|line| &*line.value).collect_btree() };
+    let values = |lines: &[&'a MosquittoOptionLine]| -> BTreeSet<_> {
+        lines.iter().map(|line| &*line.value).collect_btree()
+    };
     let all = values(&lists.concat());
     for lines in &lists {
         let Some(line) = lines.first() else { continue };
@@ -124,7 +125,7 @@ pub(super) fn origins<'a>(listeners: &[ImportedListener<'a>]) -> Result<BTreeSet
 }
 
 /// The sections for which mosquitto opens a listener, each with the line that causes it.
-fn open_sections(conf: &MosquittoConf) -> Result<Vec<(&ConfSection, Option<&Directive>)>, Failure> {
+fn open_sections(conf: &MosquittoConf) -> Result<Vec<(&ConfSection, Option<&MosquittoOptionLine>)>, Failure> {
     let default = &conf.default_listener;
     let mut sections: Vec<_> =
         conf.listeners.iter().map(|section| (section, section.last("listener"))).collect();

@@ -1,6 +1,6 @@
 //! Finds the files that `mosquitto.conf` names, also in a copy from another machine or a container.
 
-use super::directive::Directive;
+use super::directive::MosquittoOptionLine;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use std::cell::RefCell;
@@ -31,7 +31,11 @@ impl FileLocator {
     }
 
     /// Finds the path `written`. Fails if it is ambiguous, because the wrong file could grant access.
-    pub(super) fn try_find(&self, directive: &Directive, written: &str) -> Result<Option<PathBuf>, Failure> {
+    pub(super) fn try_find(
+        &self,
+        directive: &MosquittoOptionLine,
+        written: &str,
+    ) -> Result<Option<PathBuf>, Failure> {
         if written.len() > PATH_BYTES_MAX {
             return Err(
                 directive.error(format!("the path is longer than {PATH_BYTES_MAX} bytes; correct it"))
@@ -85,7 +89,7 @@ impl FileLocator {
     }
 
     /// Finds the path that is the value of `directive`.
-    pub(super) fn find(&self, directive: &Directive) -> Result<PathBuf, Failure> {
+    pub(super) fn find(&self, directive: &MosquittoOptionLine) -> Result<PathBuf, Failure> {
         self.try_find(directive, &directive.value)?.ok_or_else(|| {
             directive.error(format!(
                 "cannot find {:?}; copy it next to the configuration, or give its path with --map FROM=TO",
@@ -95,13 +99,13 @@ impl FileLocator {
     }
 
     /// The path and the text of the file that `directive` names.
-    pub(super) fn read(&self, directive: &Directive) -> Result<(PathBuf, String), Failure> {
+    pub(super) fn read(&self, directive: &MosquittoOptionLine) -> Result<(PathBuf, String), Failure> {
         let path = self.find(directive)?;
         read(&path).map(|text| (path, text)).map_err(|why| directive.error(why))
     }
 
     /// The entries of the directory that `directive` names, in the order in which mosquitto reads them.
-    pub(super) fn list(&self, directive: &Directive) -> Result<Vec<PathBuf>, Failure> {
+    pub(super) fn list(&self, directive: &MosquittoOptionLine) -> Result<Vec<PathBuf>, Failure> {
         let directory = self.find(directive)?;
         let paths =
             fs::read_dir(&directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());

@@ -29,7 +29,7 @@ use crate::commands::args::one_of;
 use clap::error::ErrorKind;
 use clap::{ArgAction, Args, value_parser};
 use conf::MosquittoVersion;
-use persistence::{DATABASE_MIB_DEFAULT, DatabaseChoice};
+use persistence::{DATABASE_MIB_DEFAULT, PersistenceFileChoice};
 use plan::{ImportPlan, ImportRequest};
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
@@ -85,9 +85,9 @@ pub(super) fn execute(options: &ImportMosquittoOptions) -> Result<(), Failure> {
         conf: options.file.clone(),
         maps: options.map.clone(),
         database: match options.database.as_ref() {
-            Some(path) => DatabaseChoice::File(path.clone()),
-            None if options.no_database => DatabaseChoice::None,
-            None => DatabaseChoice::Configured,
+            Some(path) => PersistenceFileChoice::File(path.clone()),
+            None if options.no_database => PersistenceFileChoice::None,
+            None => PersistenceFileChoice::Configured,
         },
         database_mib_max: options.database_mib_max.unwrap_or(DATABASE_MIB_DEFAULT),
         version: options.mosquitto_version,
@@ -107,7 +107,7 @@ pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
     let request = ImportRequest {
         conf: conf.to_owned(),
         maps,
-        database: DatabaseChoice::Configured,
+        database: PersistenceFileChoice::Configured,
         database_mib_max: DATABASE_MIB_DEFAULT,
         version: None,
         accepts_wider_access: false,

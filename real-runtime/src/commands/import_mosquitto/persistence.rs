@@ -1,7 +1,7 @@
 //! Finds and reads `mosquitto.db`.
 
 use super::conf::MosquittoConf;
-use super::directive::Directive;
+use super::directive::MosquittoOptionLine;
 use super::locator::{FileLocator, unreadable};
 use super::plugins::SQLITE;
 use broker_core::internal::backup::mosquitto::{Database, DatabaseError};
@@ -23,7 +23,7 @@ const SQLITE_RECIPE: &str = "the import cannot read SQLite; add `persistence tru
                              send it SIGHUP, stop it so that it writes mosquitto.db, and import again";
 
 /// The database that the command line selects.
-pub(super) enum DatabaseChoice {
+pub(super) enum PersistenceFileChoice {
     Configured,
     File(PathBuf),
     None,
@@ -31,7 +31,7 @@ pub(super) enum DatabaseChoice {
 
 pub(super) fn read(
     conf: &MosquittoConf,
-    choice: &DatabaseChoice,
+    choice: &PersistenceFileChoice,
     mib_max: u32,
     locator: &FileLocator,
 ) -> Result<Option<Database>, Failure> {
@@ -49,7 +49,7 @@ pub(super) fn read(
 
 fn read_chosen(
     MosquittoConf { global, .. }: &MosquittoConf,
-    choice: &DatabaseChoice,
+    choice: &PersistenceFileChoice,
     mib_max: u32,
     locator: &FileLocator,
 ) -> Result<Option<Database>, Failure> {
@@ -59,10 +59,10 @@ fn read_chosen(
         line.note("Quorate always stores durable sessions and retained messages");
     }
     match (choice, enabled) {
-        (DatabaseChoice::File(path), _) => {
+        (PersistenceFileChoice::File(path), _) => {
             parse(path, mib_max).map(Some).map_err(|why| Failure::run(plain(&why)))
         }
-        (DatabaseChoice::Configured, Some(line)) => {
+        (PersistenceFileChoice::Configured, Some(line)) => {
             let directory = directory.map_or(".", |line| line.value.trim_end_matches(['/', '\\']));
             let written = format!("{directory}/{}", name.map_or("mosquitto.db", |line| &line.value));
             let written = written.strip_prefix("./").unwrap_or(&written);
@@ -72,17 +72,17 @@ fn read_chosen(
             }
             path.map(|path| parse(&path, mib_max).map_err(|why| line.error(why))).transpose()
         }
-        (DatabaseChoice::Configured | DatabaseChoice::None, _) => Ok(None),
+        (PersistenceFileChoice::Configured | PersistenceFileChoice::None, _) => Ok(None),
     }
 }
 
 /// Whether the configuration has a database that the command line neither replaces nor excludes.
-pub(super) fn is_expected(conf: &MosquittoConf, choice: &DatabaseChoice) -> Result<bool, Failure> {
+pub(super) fn is_expected(conf: &MosquittoConf, choice: &PersistenceFileChoice) -> Result<bool, Failure> {
     let is_configured = conf.global.boolean("persistence", false)? || sqlite_plugin(conf).is_some();
-    Ok(matches!(choice, DatabaseChoice::Configured) && is_configured)
+    Ok(matches!(choice, PersistenceFileChoice::Configured) && is_configured)
 }
 
-fn sqlite_plugin(conf: &MosquittoConf) -> Option<&Directive> {
+fn sqlite_plugin(conf: &MosquittoConf) -> Option<&MosquittoOptionLine> {
     [&conf.global, &conf.default_listener]
         .into_iter()
         .chain(&conf.listeners)

@@ -5,7 +5,7 @@ use super::conf::{MosquittoConf, MosquittoVersion};
 use super::files::OutputFiles;
 use super::listeners::{self, UserNameSource};
 use super::locator::{FILE_BYTES_MAX, FileLocator};
-use super::persistence::{self, DatabaseChoice};
+use super::persistence::{self, PersistenceFileChoice};
 use super::{bridges, limits, sessions};
 use crate::commands::prepare;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
@@ -21,7 +21,7 @@ use toml_edit::{Array, DocumentMut, Item, Table, table, value};
 pub(super) struct ImportRequest {
     pub(super) conf: PathBuf,
     pub(super) maps: Vec<(PathBuf, PathBuf)>,
-    pub(super) database: DatabaseChoice,
+    pub(super) database: PersistenceFileChoice,
     pub(super) database_mib_max: u32,
     pub(super) version: Option<MosquittoVersion>,
     pub(super) accepts_wider_access: bool,

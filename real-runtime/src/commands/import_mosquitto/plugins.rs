@@ -1,6 +1,6 @@
 //! Recognizes the plugins that come with mosquitto, and reduces them to the files that they read.
 
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use quorate_common::error::Failure;
 use std::rc::Rc;
 
@@ -20,13 +20,13 @@ enum PluginKind {
 
 /// A `plugin`, `global_plugin` or `plugin_load` line, with its options.
 pub(super) struct MosquittoPlugin {
-    origin: Rc<Directive>,
+    origin: Rc<MosquittoOptionLine>,
     kind: PluginKind,
-    pub(super) options: Vec<Rc<Directive>>,
+    pub(super) options: Vec<Rc<MosquittoOptionLine>>,
 }
 
 impl MosquittoPlugin {
-    pub(super) fn new(origin: Rc<Directive>) -> Self {
+    pub(super) fn new(origin: Rc<MosquittoOptionLine>) -> Self {
         let file = origin.value.rsplit(['/', '\\', ' ']).next().unwrap_or_default();
         let kind = match file.split('.').next().unwrap_or_default() {
             "mosquitto_password_file" => PluginKind::PasswordFile,
@@ -72,7 +72,7 @@ impl MosquittoPlugin {
             }
             PluginKind::Other => return Ok(()),
         };
-        let has_key = |line: &&Rc<Directive>| {
+        let has_key = |line: &&Rc<MosquittoOptionLine>| {
             line.spelling.split_once("_opt_").is_some_and(|(_, own)| own.eq_ignore_ascii_case(key))
         };
         let file = self.options.iter().rfind(has_key).ok_or_else(|| {

@@ -1,6 +1,6 @@
 //! Reads the certificates, keys and CRLs of a listener or bridge, and prepares their copies.
 
-use super::directive::{ConfSection, Directive};
+use super::directive::{ConfSection, MosquittoOptionLine};
 use super::locator::{self, FileLocator};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -69,7 +69,7 @@ impl TrustedCas {
     }
 
     /// The CAs in PEM format. Fails at the line `needed_by` if there are none.
-    pub(super) fn to_pem(&self, needed_by: &Directive) -> Result<String, Failure> {
+    pub(super) fn to_pem(&self, needed_by: &MosquittoOptionLine) -> Result<String, Failure> {
         if self.certificates.is_empty() {
             return Err(
                 needed_by.error("no CA is trusted; name a CA file, or run `openssl rehash` in the CA path")
@@ -84,7 +84,11 @@ impl TrustedCas {
     }
 
     /// The CRLs of `crlfile` and those among the CAs, in PEM format.
-    pub(super) fn crls(&self, crlfile: &Directive, locator: &FileLocator) -> Result<String, Failure> {
+    pub(super) fn crls(
+        &self,
+        crlfile: &MosquittoOptionLine,
+        locator: &FileLocator,
+    ) -> Result<String, Failure> {
         let mut lists: Vec<CertificateRevocationListDer> =
             objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
         for list in CertificateRevocationListDer::pem_slice_iter(self.crl_texts.as_bytes()) {
@@ -176,7 +180,7 @@ fn is_hashed_name(path: &Path, prefix: &str) -> bool {
     })
 }
 
-fn certificates(directive: &Directive, text: &str) -> Result<Vec<Certificate>, Failure> {
+fn certificates(directive: &MosquittoOptionLine, text: &str) -> Result<Vec<Certificate>, Failure> {
     let parse = |der: &CertificateDer| {
         let (_, parsed) =
             x509_parser::parse_x509_certificate(der).map_err(|_| invalid(directive, "certificate"))?;
@@ -186,12 +190,12 @@ fn certificates(directive: &Directive, text: &str) -> Result<Vec<Certificate>, F
     objects(directive, text, "certificate")?.iter().map(parse).collect()
 }
 
-fn objects<T: PemObject>(directive: &Directive, text: &str, kind: &str) -> Result<Vec<T>, Failure> {
+fn objects<T: PemObject>(directive: &MosquittoOptionLine, text: &str, kind: &str) -> Result<Vec<T>, Failure> {
     let objects = T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>();
     objects.ok().filter(|objects| !objects.is_empty()).ok_or_else(|| invalid(directive, kind))
 }
 
-fn invalid(directive: &Directive, kind: &str) -> Failure {
+fn invalid(directive: &MosquittoOptionLine, kind: &str) -> Failure {
     directive.error(format!("{:?} has no valid {kind} in PEM format; check the file", directive.value))
 }
 

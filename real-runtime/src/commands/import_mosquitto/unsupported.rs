@@ -1,6 +1,6 @@
 //! The options that have no counterpart in Quorate, each with the reason for the user.
 
-use super::directive::Directive;
+use super::directive::MosquittoOptionLine;
 
 /// The note that the report adds for every file with access rules, on how will topics are checked.
 pub(super) const WILL_DIFFERENCE: &str = "Quorate refuses a client that may not publish its will topic, \
@@ -29,7 +29,7 @@ pub(super) fn refusal(name: &str) -> Option<&'static str> {
 }
 
 /// Why the import leaves out an unused line. `None` if Quorate already behaves as the line asks.
-pub(super) fn omission(directive: &Directive) -> Option<&'static str> {
+pub(super) fn omission(directive: &MosquittoOptionLine) -> Option<&'static str> {
     Some(match (directive.name, directive.word()) {
         ("allow_zero_length_clientid" | "retain_available" | "set_tcp_nodelay", "true")
         | ("allow_duplicate_messages", "false")

@@ -18,7 +18,7 @@ use crate::commands::output::print_line;
 use crate::commands::runtime;
 use args::MembersCommand;
 use broker_core::ids::NodeId;
-use broker_core::membership::{ClusterMetadata, MemberChange, MemberState, Refusal};
+use broker_core::membership::{ClusterMetadata, MemberChange, MemberChangeError, MemberState};
 use health::HealthReport;
 use quorate_admin::admin_api::member_relay::HttpRelay;
 use quorate_admin::admin_client::progress;
@@ -245,7 +245,7 @@ fn check_new_address(
         )));
     }
     if let Some(other) = members_at(&address, metadata, configured).find(|other| other != node) {
-        return Err(Failure::run(Refusal::AddressTaken(other).to_string()));
+        return Err(Failure::run(MemberChangeError::AddressTaken(other).to_string()));
     }
     let recorded = member.address.parse::<Address>().ok();
     match configured.get(node).filter(|listed| **listed != address && Some(*listed) != recorded.as_ref()) {

@@ -3,7 +3,8 @@
 use super::Campaign;
 use crate::linearizability::{self, CheckBudget, ConflictingOperations, Verdict};
 use crate::machine::{
-    Cluster, Finding, History, LivenessCondition, Machine, Operation, RunOutcome, StateInvariant, Violation,
+    Cluster, History, InvariantFailure, LivenessCondition, Machine, Operation, RunOutcome, StateInvariant,
+    Violation,
 };
 use crate::panics;
 use crate::time::Duration;
@@ -120,19 +121,19 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// The first invariant that a run violates.
-    pub(super) fn judge(&self, outcome: &RunOutcome<M>) -> Option<Finding> {
+    pub(super) fn judge(&self, outcome: &RunOutcome<M>) -> Option<InvariantFailure> {
         self.evaluate(outcome).err()
     }
 
     /// Evaluates the invariants of a run, up to the first violation.
-    pub(super) fn evaluate(&self, outcome: &RunOutcome<M>) -> Result<CheckOutcome, Finding> {
+    pub(super) fn evaluate(&self, outcome: &RunOutcome<M>) -> Result<CheckOutcome, InvariantFailure> {
         if let Some(finding) = &outcome.finding {
             return Err(finding.clone());
         }
         self.checks.iter().try_fold(CheckOutcome::Holds, |decision, (invariant, check)| {
             let result = panics::guarded(|| check(&outcome.history));
             let result = result.unwrap_or_else(|message| Err(Violation::of_panicking_check(&message)));
-            Ok(decision.max(result.map_err(|violation| Finding { invariant, violation })?))
+            Ok(decision.max(result.map_err(|violation| InvariantFailure { invariant, violation })?))
         })
     }
 

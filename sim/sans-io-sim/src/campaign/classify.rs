@@ -7,7 +7,7 @@ use super::determinism::DETERMINISM;
 use super::steps::format::{TEXT_MAX, shorten};
 use crate::disk::DataLoss;
 use crate::fault::{Fault, InlineLabel, RestartPolicy};
-use crate::machine::{BuiltInInvariant, Event, Finding, Machine, RunOutcome, RunPlan};
+use crate::machine::{BuiltInInvariant, Event, InvariantFailure, Machine, RunOutcome, RunPlan};
 use crate::world::StopReason;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -80,7 +80,7 @@ impl FailureCause {
     }
 
     /// The cause of `finding`, assuming that it needs everything that happened in its run.
-    fn of<M: Machine>(finding: &Finding, outcome: &RunOutcome<M>) -> Self {
+    fn of<M: Machine>(finding: &InvariantFailure, outcome: &RunOutcome<M>) -> Self {
         let cause = FailureCause {
             origin: finding.violation.origin.clone(),
             ..FailureCause::general(finding.invariant)
@@ -123,7 +123,7 @@ impl FailureCause {
 
 /// Whether two variants of a run fail at the same place in the same check, and at the same request. Without
 /// the last condition, a variant could drift to a more frequent bug.
-pub(super) fn is_same_violation(one: &Finding, other: &Finding) -> bool {
+pub(super) fn is_same_violation(one: &InvariantFailure, other: &InvariantFailure) -> bool {
     one.invariant == other.invariant
         && one.violation.origin == other.violation.origin
         && one.violation.requests.last() == other.violation.requests.last()
@@ -172,7 +172,7 @@ impl<M: Machine> Campaign<M> {
     pub(super) fn classify(
         &self,
         plan: RunPlan<M::Request>,
-        finding: &Finding,
+        finding: &InvariantFailure,
         outcome: &RunOutcome<M>,
     ) -> (FailureCause, RunPlan<M::Request>) {
         let cause = FailureCause::of(finding, outcome);

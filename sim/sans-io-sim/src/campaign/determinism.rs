@@ -25,7 +25,7 @@ The usual causes, in the machine or in a library that it calls:
   - a `static`, a thread, a real file or a memory address: keep all state in the machine and `io.disk`";
 
 /// The parts of a run that must be equal in each repetition.
-pub(super) struct RunBaseline {
+pub(super) struct DeterminismBaseline {
     hash: TraceHash,
     transcript: RunTranscript,
 }
@@ -33,10 +33,10 @@ pub(super) struct RunBaseline {
 /// The first difference between two runs, in words. `None` if only the engine's traces differ.
 pub(super) struct RunDifference(Option<String>);
 
-impl RunBaseline {
+impl DeterminismBaseline {
     /// Takes the transcript out of `outcome`.
     pub(super) fn take<M: Machine>(outcome: &mut RunOutcome<M>) -> Self {
-        RunBaseline { hash: outcome.hash, transcript: std::mem::take(&mut outcome.transcript) }
+        DeterminismBaseline { hash: outcome.hash, transcript: std::mem::take(&mut outcome.transcript) }
     }
 
     pub(super) fn steps(&self) -> usize {
@@ -60,7 +60,11 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Repeats `plan`, and compares the run with `baseline`.
-    pub(super) fn repeat(&self, plan: &RunPlan<M::Request>, baseline: &RunBaseline) -> Option<RunDifference> {
+    pub(super) fn repeat(
+        &self,
+        plan: &RunPlan<M::Request>,
+        baseline: &DeterminismBaseline,
+    ) -> Option<RunDifference> {
         let outcome = machine::run(&self.setup, plan, self.comparable());
         let text = first_difference(&baseline.transcript.steps, &outcome.transcript.steps);
         (text.is_some() || outcome.hash != baseline.hash).then_some(RunDifference(text))
@@ -68,7 +72,7 @@ impl<M: Machine> Campaign<M> {
 
     /// Repeats `plan` several times, and returns the first difference between the runs.
     pub(super) fn find_difference(&self, plan: &RunPlan<M::Request>) -> Option<RunDifference> {
-        let baseline = RunBaseline::take(&mut machine::run(&self.setup, plan, self.comparable()));
+        let baseline = DeterminismBaseline::take(&mut machine::run(&self.setup, plan, self.comparable()));
         (0..REPETITIONS).find_map(|_| self.repeat(plan, &baseline))
     }
 

@@ -5,7 +5,7 @@ use super::steps::FailureAnalysis;
 use super::steps::format::counted;
 use super::{case, drawing, steps};
 use crate::disk::CrashModel;
-use crate::machine::{Finding, Machine, RunOutcome, RunPlan};
+use crate::machine::{InvariantFailure, Machine, RunOutcome, RunPlan};
 use crate::time::Instant;
 use crate::timeline::Timeline;
 use crate::trace::TraceEvent;
@@ -90,7 +90,7 @@ impl Failure {
 
     pub(super) fn new<M: Machine>(
         seed: u64,
-        Finding { invariant, violation }: Finding,
+        InvariantFailure { invariant, violation }: InvariantFailure,
         nodes: usize,
         plan: &RunPlan<M::Request>,
         outcome: &RunOutcome<M>,

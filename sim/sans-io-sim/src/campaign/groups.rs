@@ -43,7 +43,7 @@ pub(super) struct FailureGroups {
     pub(super) groups: Vec<FailureGroup>,
 }
 
-struct FailureBucket<R> {
+struct SameCauseRuns<R> {
     runs: u64,
     /// The runs with the fewest faults.
     examples: Vec<FailedRun<R>>,
@@ -87,13 +87,13 @@ impl<M: Machine> Campaign<M> {
         seeds: RangeInclusive<u64>,
         strategy: Strategy,
     ) -> Result<Summary, FailureGroups> {
-        let mut buckets: BTreeMap<FailureCause, FailureBucket<M::Request>> = BTreeMap::new();
+        let mut buckets: BTreeMap<FailureCause, SameCauseRuns<M::Request>> = BTreeMap::new();
         let summary = self.run_seeds(seeds, strategy, true, &mut |failed| {
             let cause = failed
                 .classified
                 .as_ref()
                 .map_or_else(FailureCause::nondeterminism, |(cause, _)| cause.clone());
-            let bucket = buckets.entry(cause).or_insert(FailureBucket { runs: 0, examples: Vec::new() });
+            let bucket = buckets.entry(cause).or_insert(SameCauseRuns { runs: 0, examples: Vec::new() });
             bucket.runs += 1;
             bucket.examples.push(failed);
             bucket.examples.sort_by_key(|example| (mildest(example).faults.len(), example.seed));
@@ -112,11 +112,11 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Shrinks the examples of each bucket that no group explains yet.
-    fn merge(&self, buckets: BTreeMap<FailureCause, FailureBucket<M::Request>>) -> Vec<FailureGroup> {
+    fn merge(&self, buckets: BTreeMap<FailureCause, SameCauseRuns<M::Request>>) -> Vec<FailureGroup> {
         let mut buckets = Vec::from_iter(buckets);
         buckets.sort_by_key(|(cause, _)| cause.loss_count());
         let mut groups: Vec<(FailureCause, FailureGroup)> = Vec::new();
-        for (cause, FailureBucket { mut runs, examples }) in buckets {
+        for (cause, SameCauseRuns { mut runs, examples }) in buckets {
             let mut examples = examples.into_iter().peekable();
             while let Some(example) = examples.next() {
                 if let Some((_, group)) = groups.iter_mut().find(|(known, _)| known.covers(&cause)) {

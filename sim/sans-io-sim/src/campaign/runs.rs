@@ -1,8 +1,8 @@
 //! Runs the seeds of a campaign with the chosen search strategy.
 
 use super::classify::FailureCause;
-use super::determinism::{RunBaseline, RunDifference};
-use super::guided::{self, Corpus, ExploredRun, RunCoverage};
+use super::determinism::{DeterminismBaseline, RunDifference};
+use super::guided::{self, CoverageCorpus, ExploredRun, RunCoverage};
 use super::{Campaign, Summary};
 use crate::machine::{Machine, RunOptions, RunPlan};
 use crate::panics;
@@ -43,7 +43,7 @@ pub(super) struct FailedRun<R> {
 struct PassedRun<R> {
     summary: Summary,
     /// For an early run that was repeated, the data to repeat it again.
-    baseline: Option<Box<(RunPlan<R>, RunBaseline)>>,
+    baseline: Option<Box<(RunPlan<R>, DeterminismBaseline)>>,
 }
 
 struct CampaignRuns<'a, M: Machine> {
@@ -91,7 +91,7 @@ impl<M: Machine> Campaign<M> {
         let runs = CampaignRuns { campaign: self, strategy, first_seed: *seeds.start(), keep_going };
         let (mut summary, is_stopped) = (Summary::default(), AtomicBool::new(false));
         // The longest early run. It is repeated after the last run, to notice a clock that ticks rarely.
-        let mut longest: Option<(u64, Summary, Box<(_, RunBaseline)>)> = None;
+        let mut longest: Option<(u64, Summary, Box<(_, DeterminismBaseline)>)> = None;
         let collect = |seed, report: Result<PassedRun<_>, Box<_>>| match report {
             _ if is_stopped.load(Ordering::Relaxed) => {}
             Ok(PassedRun { summary: run, baseline: Some(new) })
@@ -118,7 +118,7 @@ impl<M: Machine> Campaign<M> {
 }
 
 impl<M: Machine> CampaignRuns<'_, M> {
-    fn explore(&self, seed: u64, corpus: &Corpus, options: RunOptions) -> ExploredRun<M> {
+    fn explore(&self, seed: u64, corpus: &CoverageCorpus, options: RunOptions) -> ExploredRun<M> {
         match self.strategy {
             Strategy::Blind => self.campaign.run_blind(seed, options),
             Strategy::Guided => self.campaign.run_guided(seed, corpus, options),
@@ -129,14 +129,14 @@ impl<M: Machine> CampaignRuns<'_, M> {
 impl<M: Machine> SearchTarget for CampaignRuns<'_, M> {
     type Report = Result<PassedRun<M::Request>, Box<FailedRun<M::Request>>>;
     type Coverage = Option<RunCoverage>;
-    type Corpus = Corpus;
+    type Corpus = CoverageCorpus;
 
-    fn run(&self, seed: u64, corpus: &Corpus) -> (Self::Report, Self::Coverage) {
+    fn run(&self, seed: u64, corpus: &CoverageCorpus) -> (Self::Report, Self::Coverage) {
         let (campaign, index) = (self.campaign, seed - self.first_seed);
         let is_repeated = index.is_power_of_two() || index.is_multiple_of(RUNS_PER_REPETITION);
         let options = if is_repeated { campaign.comparable() } else { RunOptions::default() };
         let ExploredRun { plan, mut outcome, coverage } = self.explore(seed, corpus, options);
-        let baseline = is_repeated.then(|| RunBaseline::take(&mut outcome));
+        let baseline = is_repeated.then(|| DeterminismBaseline::take(&mut outcome));
         let difference = baseline.as_ref().and_then(|baseline| campaign.repeat(&plan, baseline));
         let report = match (campaign.evaluate(&outcome), difference) {
             (Ok(decision), None) => {
@@ -164,13 +164,13 @@ impl<M: Machine> SearchTarget for CampaignRuns<'_, M> {
         }
     }
 
-    fn update(&self, corpus: &mut Corpus, coverage: Self::Coverage) {
+    fn update(&self, corpus: &mut CoverageCorpus, coverage: Self::Coverage) {
         if let Some(coverage) = coverage {
             corpus.add(coverage);
         }
     }
 
-    fn coverage(&self, seed: u64, corpus: &Corpus) -> Self::Coverage {
+    fn coverage(&self, seed: u64, corpus: &CoverageCorpus) -> Self::Coverage {
         self.explore(seed, corpus, RunOptions::default()).coverage
     }
 }

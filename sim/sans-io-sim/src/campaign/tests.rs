@@ -1,6 +1,6 @@
 //! Tests of the guided search's guarantees, and of the case file.
 
-use super::guided::Corpus;
+use super::guided::CoverageCorpus;
 use super::{Campaign, FaultClass, Strategy, case};
 use crate::fault::{Fault, FaultId, FaultTrigger, PointKind, PointTrigger, ScheduledFault};
 use crate::machine::{Event, Input, Io, Machine, ProcessError, RequestTime, RunOptions, RunPlan};
@@ -42,7 +42,7 @@ fn campaign() -> Campaign<RelayNode> {
 /// Runs 100 seeds of guided search and returns their plans. Asserts that each plan, saved as a case file and
 /// parsed again, reproduces its run.
 fn guided_plans(campaign: &Campaign<RelayNode>) -> Vec<RunPlan<u64>> {
-    let mut corpus = Corpus::default();
+    let mut corpus = CoverageCorpus::default();
     let plans = (0..100).map(|seed| {
         let run = campaign.run_guided(seed, &corpus, RunOptions::default());
         let restored = campaign.parse_case(&case::written(seed, &run.plan)).unwrap();

@@ -1,6 +1,6 @@
 //! A simulated file: its contents in the page cache and on the medium, sector by sector.
 
-use super::length::{LengthHistory, SurvivingLength};
+use super::length::{FileLengthHistory, SurvivingLength};
 use super::model::CrashModel;
 use super::sparse::{SparseBytes, is_zero};
 use crate::rng::Rng;
@@ -28,7 +28,7 @@ pub(super) struct SectorOutcomes {
 pub(super) struct SimFile {
     /// The page cache, which serves all reads.
     cache: SparseBytes,
-    lengths: LengthHistory,
+    lengths: FileLengthHistory,
     /// The sectors whose cached contents differ from their durable contents, by sector number.
     unsynced: BTreeMap<usize, UnsyncedSectors>,
     /// The old contents of unsynced sectors, 512 bytes each; empty when all sectors are synced.
@@ -76,7 +76,7 @@ impl SimFile {
         self.unsynced.is_empty() && self.lengths.is_synced()
     }
 
-    pub(super) fn lengths(&self) -> &LengthHistory {
+    pub(super) fn lengths(&self) -> &FileLengthHistory {
         &self.lengths
     }
 

@@ -8,7 +8,7 @@ pub(super) const BLOCK: usize = 4096;
 
 /// A file's durable length, and the changes since. They become durable in order, as in a journal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LengthHistory {
+pub(super) struct FileLengthHistory {
     synced: usize,
     changes: Vec<LengthChange>,
     /// The number of changes that preceded `changes`.
@@ -31,7 +31,7 @@ pub(crate) struct SurvivingLength {
     pub(super) bytes: usize,
 }
 
-impl LengthHistory {
+impl FileLengthHistory {
     pub(super) fn synced(&self) -> usize {
         self.synced
     }

@@ -3,7 +3,7 @@
 use super::error::{EBUSY, EEXIST, EINVAL, ENOENT, ENOTDIR, ENOTEMPTY};
 use super::file::File;
 use super::metadata::{FileType, Metadata, metadata};
-use super::path::{PathEnding, PathKind, ResolvedPath, reject_nul};
+use super::path::{PathKind, ResolvedPath, TrailingPathPart, reject_nul};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -65,7 +65,7 @@ pub fn rename<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<()> 
     from.check_last_name()?;
     let kind = from.kind.ok_or_else(|| from.error(ENOENT))?;
     to.check_last_name()?;
-    if kind == PathKind::File && [from.ending, to.ending].contains(&PathEnding::Slash) {
+    if kind == PathKind::File && [from.ending, to.ending].contains(&TrailingPathPart::Slash) {
         return Err(from.error(ENOTDIR));
     }
     if from.name == to.name {
@@ -157,9 +157,9 @@ impl DirEntry {
 
 fn require_removable(directory: &ResolvedPath) -> io::Result<()> {
     match directory.ending {
-        PathEnding::Root => Err(directory.error(EBUSY)),
-        PathEnding::Dot => Err(directory.error(EINVAL)),
-        ending if ending == PathEnding::DotDot || !directory.descendants()?.is_empty() => {
+        TrailingPathPart::Root => Err(directory.error(EBUSY)),
+        TrailingPathPart::Dot => Err(directory.error(EINVAL)),
+        ending if ending == TrailingPathPart::DotDot || !directory.descendants()?.is_empty() => {
             Err(directory.error(ENOTEMPTY))
         }
         _ => Ok(()),

@@ -2,7 +2,7 @@
 
 use super::error::{EBADF, EEXIST, EINVAL, EISDIR, Errno};
 use super::metadata::Metadata;
-use super::path::{PathEnding, PathKind, ResolvedPath, is_unwinding_from_crash};
+use super::path::{PathKind, ResolvedPath, TrailingPathPart, is_unwinding_from_crash};
 use crate::disk::{self, Disk, FileLock, LockMode};
 use std::fs::TryLockError;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Seek, SeekFrom, Write};
@@ -171,7 +171,7 @@ impl File {
         }
         let path = ResolvedPath::with_any_last_name(path)?;
         let creates = mode.create || mode.create_new;
-        if creates && path.ending == PathEnding::Slash {
+        if creates && path.ending == TrailingPathPart::Slash {
             return Err(path.error(EISDIR));
         }
         path.check_last_name()?;

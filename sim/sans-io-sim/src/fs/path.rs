@@ -18,7 +18,7 @@ pub(super) enum PathKind {
 
 /// The end of a path. Most calls treat `a`, `a/` and `a/.` differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PathEnding {
+pub(super) enum TrailingPathPart {
     Name,
     Slash,
     Dot,
@@ -33,7 +33,7 @@ pub(super) struct ResolvedPath {
     pub(super) name: String,
     /// `None` if the path does not exist.
     pub(super) kind: Option<PathKind>,
-    pub(super) ending: PathEnding,
+    pub(super) ending: TrailingPathPart,
 }
 
 impl ResolvedPath {
@@ -53,27 +53,27 @@ impl ResolvedPath {
             disk,
             name: String::new(),
             kind: Some(PathKind::Directory),
-            ending: PathEnding::Root,
+            ending: TrailingPathPart::Root,
         };
         let path = resolved.check_text(path)?;
         for part in path.split(std::path::is_separator).filter(|part| !part.is_empty()) {
             resolved.check_last_name()?;
             resolved.require(PathKind::Directory)?;
             resolved.ending = match part {
-                "." => PathEnding::Dot,
+                "." => TrailingPathPart::Dot,
                 ".." => {
                     resolved.name.truncate(resolved.name.rfind('/').unwrap_or(0));
-                    PathEnding::DotDot
+                    TrailingPathPart::DotDot
                 }
                 _ => {
                     resolved.name = resolved.prefix() + part;
                     resolved.kind = resolved.look_up()?;
-                    PathEnding::Name
+                    TrailingPathPart::Name
                 }
             };
         }
-        if resolved.ending == PathEnding::Name && path.ends_with(std::path::is_separator) {
-            resolved.ending = PathEnding::Slash;
+        if resolved.ending == TrailingPathPart::Name && path.ends_with(std::path::is_separator) {
+            resolved.ending = TrailingPathPart::Slash;
         }
         Ok(resolved)
     }
@@ -97,13 +97,13 @@ impl ResolvedPath {
 
     /// Whether the path ends with a name, which a call can create, rename or remove.
     pub(super) fn names_an_entry(&self) -> bool {
-        matches!(self.ending, PathEnding::Name | PathEnding::Slash)
+        matches!(self.ending, TrailingPathPart::Name | TrailingPathPart::Slash)
     }
 
     /// The kind of the path, which must exist.
     pub(super) fn found(&self) -> io::Result<PathKind> {
         match self.kind {
-            Some(PathKind::File) if self.ending == PathEnding::Slash => Err(self.error(ENOTDIR)),
+            Some(PathKind::File) if self.ending == TrailingPathPart::Slash => Err(self.error(ENOTDIR)),
             kind => kind.ok_or_else(|| self.error(ENOENT)),
         }
     }

@@ -4,7 +4,7 @@ use super::api::Machine;
 use super::driver::{CampaignSetup, RunOptions, RunOutcome};
 use super::plan::RunPlan;
 use crate::fault_class::FaultClass;
-use crate::world::TriggerProbe;
+use crate::world::FaultPointReporter;
 
 /// Runs the plans of a campaign in place of the driver. `M` supplies only the request and answer types.
 pub(crate) trait SimulationBackend<M: Machine>: Sync {
@@ -20,6 +20,6 @@ pub(crate) trait SimulationBackend<M: Machine>: Sync {
         setup: &CampaignSetup<M>,
         plan: &RunPlan<M::Request>,
         options: RunOptions,
-        prepare: Box<dyn FnOnce(&TriggerProbe) + '_>,
+        prepare: Box<dyn FnOnce(&FaultPointReporter) + '_>,
     ) -> RunOutcome<M>;
 }

@@ -3,7 +3,7 @@
 use super::api::{Client, Input, Machine, RequestId};
 use super::driver::{CampaignSetup, DriverEvent, LAST_REQUEST_TIMEOUT, SimulationDriver};
 use super::history::Event;
-use super::monitor::{BuiltInInvariant, Finding};
+use super::monitor::{BuiltInInvariant, InvariantFailure};
 use super::plan::{RequestTime, RunPlan};
 use super::violation::Violation;
 use crate::fault::{FaultPoint, InlineLabel, PointKind};
@@ -68,7 +68,7 @@ impl<M: Machine> ClientStates<M> {
     }
 
     /// Reports a final request (see `Campaign::last`) that has no answer.
-    pub(super) fn unanswered(&self) -> Option<Finding> {
+    pub(super) fn unanswered(&self) -> Option<InvariantFailure> {
         let id = *self.waiting.keys().find(|id| id.is_last())?;
         let message = format!(
             "the {id} got no answer in {} s, although all faults had ended",

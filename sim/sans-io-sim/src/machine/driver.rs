@@ -7,10 +7,10 @@ use super::history::{Event, History};
 use super::invocation::MachineInvocation;
 use super::io::{MarkerState, TimedOutput};
 use super::monitor::{
-    BuiltInInvariant, Cluster, Finding, InvariantMonitor, LivenessCondition, StateInvariant,
+    BuiltInInvariant, Cluster, InvariantFailure, InvariantMonitor, LivenessCondition, StateInvariant,
 };
 use super::plan::RunPlan;
-use super::process::{DrivenProcess, ProcessWork};
+use super::process::{ProcessRuntime, QueuedProcessInput};
 use super::transcript::RunTranscript;
 use super::violation::{Violation, without_values};
 use crate::disk::{CrashModel, Disk};
@@ -18,8 +18,8 @@ use crate::fault::{FaultPoint, InlineLabel, PointKind, ScheduledFault};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 use crate::world::{
-    ExitReason, FaultInjector, HistoryEvent, NetworkConfig, PeerEvent, RunEnd, SimConfig, SizedPayload,
-    StopReason, System, TraceEvent, TraceHash, TriggerProbe, World,
+    ExitReason, FaultInjector, FaultPointReporter, HistoryEvent, NetworkConfig, PeerEvent, RunEnd, SimConfig,
+    SizedPayload, StopReason, System, TraceEvent, TraceHash, World,
 };
 use std::any::Any;
 use std::cell::RefCell;
@@ -92,7 +92,7 @@ pub(crate) struct RunOutcome<M: Machine> {
     pub(crate) events: u64,
     pub(crate) end: Instant,
     /// The first invariant violation during the run. Checks of the finished history run separately.
-    pub(crate) finding: Option<Finding>,
+    pub(crate) finding: Option<InvariantFailure>,
 }
 
 /// A change of a node's state, with the time of the change.
@@ -131,7 +131,7 @@ fn run_prepared<M: Machine>(
     setup: &CampaignSetup<M>,
     plan: &RunPlan<M::Request>,
     options: RunOptions,
-    prepare: impl FnOnce(&TriggerProbe),
+    prepare: impl FnOnce(&FaultPointReporter),
 ) -> RunOutcome<M> {
     if let Some(backend) = &setup.backend {
         return backend.run(setup, plan, options, Box::new(prepare));
@@ -159,7 +159,7 @@ fn run_prepared<M: Machine>(
         plan,
         machines: (0..setup.nodes).map(|_| None).collect(),
         disks: vec![None; setup.nodes],
-        processes: (0..setup.nodes).map(|_| DrivenProcess::default()).collect(),
+        processes: (0..setup.nodes).map(|_| ProcessRuntime::default()).collect(),
         clients: ClientStates::new(setup, plan),
         monitor: InvariantMonitor::new(&setup.invariants, &setup.liveness),
         probe: world.probe().clone(),
@@ -212,10 +212,10 @@ pub(super) struct SimulationDriver<'a, M: Machine> {
     pub(super) machines: Vec<Option<M>>,
     /// The disk of each node that has started.
     pub(super) disks: Vec<Option<Disk>>,
-    pub(super) processes: Vec<DrivenProcess<M>>,
+    pub(super) processes: Vec<ProcessRuntime<M>>,
     pub(super) clients: ClientStates<M>,
     pub(super) monitor: InvariantMonitor<'a, M>,
-    pub(super) probe: TriggerProbe,
+    pub(super) probe: FaultPointReporter,
     pub(super) marks: MarkerState,
     /// The outputs that the current call into the code under test has produced.
     pub(super) outputs: Vec<TimedOutput<M>>,
@@ -223,7 +223,7 @@ pub(super) struct SimulationDriver<'a, M: Machine> {
     pub(super) states: Option<Vec<StateChange>>,
     pub(super) invocations: Option<Vec<MachineInvocation>>,
     pub(super) transcript: Option<RunTranscript>,
-    pub(super) finding: Option<Finding>,
+    pub(super) finding: Option<InvariantFailure>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -296,11 +296,11 @@ impl<M: Machine> System for SimulationDriver<'_, M> {
     fn on_stopped(&mut self, node: Node) {
         let machine = self.machines[node.0].take();
         self.drop_machine(node, machine);
-        self.processes[node.0] = DrivenProcess::default();
+        self.processes[node.0] = ProcessRuntime::default();
     }
 
     fn request_shutdown(&mut self, world: &mut World<Self>, node: Node) {
-        self.enqueue(world, node, ProcessWork::Shutdown);
+        self.enqueue(world, node, QueuedProcessInput::Shutdown);
     }
 
     fn is_shut_down(&self, _: &World<Self>, node: Node) -> bool {
@@ -357,7 +357,7 @@ impl<M: Machine> System for SimulationDriver<'_, M> {
                 if let Some(label) = label {
                     self.probe.reach(FaultPoint::new(PointKind::Receive, label, node).with_peer(peer));
                 }
-                ProcessWork::Message(number, peer, message)
+                QueuedProcessInput::Message(number, peer, message)
             }
             PeerEvent::Up => Input::LinkUp(peer).into(),
             PeerEvent::Down => Input::LinkDown(peer).into(),
@@ -382,7 +382,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
     }
 
     /// Ends the run with a violated invariant. Only the first violation is kept.
-    pub(super) fn fail(&mut self, world: &mut World<Self>, finding: Finding) {
+    pub(super) fn fail(&mut self, world: &mut World<Self>, finding: InvariantFailure) {
         self.finding.get_or_insert(finding);
         world.end_run();
     }
@@ -394,7 +394,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
     }
 
     /// Checks the state at the end of a run in which no invariant has failed.
-    fn final_finding(&self, world: &World<Self>, ending: RunEnd) -> Option<Finding> {
+    fn final_finding(&self, world: &World<Self>, ending: RunEnd) -> Option<InvariantFailure> {
         match ending {
             RunEnd::Panic(node, message) => {
                 let violation = Violation::from(format!("node {node} panics: {message}")).at_nodes([node]);
@@ -412,7 +412,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
 }
 
 /// Reports a node that is still down after all faults have ended.
-fn unrecovered<M: Machine>(world: &World<SimulationDriver<'_, M>>, nodes: usize) -> Option<Finding> {
+fn unrecovered<M: Machine>(world: &World<SimulationDriver<'_, M>>, nodes: usize) -> Option<InvariantFailure> {
     let node = (0..nodes).map(Node).find(|node| !world.is_running(*node))?;
     let error = world.context.history().iter().rev().find_map(|entry| match &entry.event {
         HistoryEvent::NodeDown(of, StopReason::Halted(error)) if *of == node => Some(format!(": {error}")),

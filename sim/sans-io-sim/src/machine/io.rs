@@ -8,7 +8,7 @@ use crate::fault::{FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
 use crate::rng::RngStream;
 use crate::time::{Duration, Instant};
-use crate::world::TriggerProbe;
+use crate::world::FaultPointReporter;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +26,7 @@ pub struct Io<'a, M: Machine> {
     pub(super) wall_ms: u64,
     pub(super) disk: &'a Disk,
     pub(super) rng: &'a mut RngStream,
-    pub(super) probe: &'a TriggerProbe,
+    pub(super) probe: &'a FaultPointReporter,
     pub(super) config: Option<&'a dyn Any>,
     pub(super) marks: &'a mut MarkerState,
     pub(super) timers: &'a mut Timers,

@@ -26,6 +26,6 @@ pub(crate) use {backend::SimulationBackend, invocation::MachineInvocation, viola
 
 pub(crate) use driver::{CampaignSetup, RunOptions, RunOutcome, run, run_with_injector};
 pub(crate) use invocation::{InvocationCause, StateFields};
-pub(crate) use monitor::{BuiltInInvariant, Finding, LivenessCondition, StateInvariant};
+pub(crate) use monitor::{BuiltInInvariant, InvariantFailure, LivenessCondition, StateInvariant};
 pub(crate) use plan::{PlannedRequest, RequestTime, RunPlan};
 pub(crate) use violation::without_values;

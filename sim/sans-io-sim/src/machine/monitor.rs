@@ -33,7 +33,7 @@ impl<'a, M> Cluster<'a, M> {
 
 /// A violation of an invariant, found in a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Finding {
+pub(crate) struct InvariantFailure {
     pub(crate) invariant: &'static str,
     pub(crate) violation: Violation,
 }
@@ -65,14 +65,14 @@ impl BuiltInInvariant {
         }
     }
 
-    pub(super) fn violated(self, violation: impl Into<Violation>) -> Finding {
+    pub(super) fn violated(self, violation: impl Into<Violation>) -> InvariantFailure {
         let violation: Violation = violation.into();
         let origin = if self == BuiltInInvariant::NoPanic {
             panic_location(&violation.message)
         } else {
             String::new()
         };
-        Finding { invariant: self.name(), violation: Violation { origin, ..violation } }
+        InvariantFailure { invariant: self.name(), violation: Violation { origin, ..violation } }
     }
 }
 
@@ -126,15 +126,15 @@ impl<'a, M: Machine> InvariantMonitor<'a, M> {
     }
 
     /// Checks the invariants and the liveness conditions.
-    pub(super) fn check(&mut self, cluster: &Cluster<'_, M>) -> Result<(), Finding> {
+    pub(super) fn check(&mut self, cluster: &Cluster<'_, M>) -> Result<(), InvariantFailure> {
         let panicked = |message: String| Violation::of_panicking_check(&message);
         for (invariant, check) in &mut self.invariants {
             let result = panics::guarded(|| check(cluster)).map_err(panicked).flatten();
-            result.map_err(|violation| Finding { invariant, violation })?;
+            result.map_err(|violation| InvariantFailure { invariant, violation })?;
         }
         let Some(healed_at) = self.healed_at else { return Ok(()) };
         for liveness in std::mem::take(&mut self.pending) {
-            let violated = |violation| Finding { invariant: liveness.name, violation };
+            let violated = |violation| InvariantFailure { invariant: liveness.name, violation };
             if panics::guarded(|| (liveness.condition)(cluster))
                 .map_err(|message| violated(panicked(message)))?
             {
@@ -150,7 +150,7 @@ impl<'a, M: Machine> InvariantMonitor<'a, M> {
     }
 
     /// Compares an entry with the entry that was applied first at the same index.
-    pub(super) fn applied(&mut self, node: Node, index: u64, entry: &str) -> Result<(), Finding> {
+    pub(super) fn applied(&mut self, node: Node, index: u64, entry: &str) -> Result<(), InvariantFailure> {
         let (first_node, first) = self.log.entry(index).or_insert_with(|| (node, entry.to_owned()));
         if first == entry {
             return Ok(());

@@ -22,8 +22,8 @@ use std::sync::Arc;
 const SYNC_US: RandomRange = RandomRange { min: 500, max: 3_000 };
 
 /// The driver's state of one process.
-pub(super) struct DrivenProcess<M: Machine> {
-    inbox: VecDeque<ProcessWork<M>>,
+pub(super) struct ProcessRuntime<M: Machine> {
+    inbox: VecDeque<QueuedProcessInput<M>>,
     turn_scheduled: bool,
     /// The peers for which the machine has handled `LinkUp` and no later `LinkDown`.
     linked: BTreeSet<Node>,
@@ -42,7 +42,7 @@ pub(super) struct DrivenProcess<M: Machine> {
     fields: Option<Arc<StateFields>>,
 }
 
-pub(super) enum ProcessWork<M: Machine> {
+pub(super) enum QueuedProcessInput<M: Machine> {
     /// An input other than a peer's message.
     Input(Input<M>),
     /// A peer's message, with the number that identifies it in the trace.
@@ -53,51 +53,56 @@ pub(super) enum ProcessWork<M: Machine> {
     Shutdown,
 }
 
-impl<M: Machine> ProcessWork<M> {
+impl<M: Machine> QueuedProcessInput<M> {
     fn stimulus(&self) -> InvocationCause {
         match self {
-            ProcessWork::Input(Input::Request(id, _)) => InvocationCause::Request(*id),
-            ProcessWork::Input(Input::LinkUp(peer)) => InvocationCause::LinkUp(*peer),
-            ProcessWork::Input(Input::LinkDown(peer)) => InvocationCause::LinkDown(*peer),
-            ProcessWork::Input(Input::Wake) => InvocationCause::Timer,
-            ProcessWork::Input(Input::Message(..)) => unreachable!("a message is queued with its number"),
-            ProcessWork::Message(number, ..) => InvocationCause::Message(*number),
-            ProcessWork::SyncDone(..) => InvocationCause::SyncDone,
-            ProcessWork::Timer(name) => InvocationCause::NamedTimer(name.clone()),
-            ProcessWork::Shutdown => InvocationCause::Shutdown,
+            QueuedProcessInput::Input(Input::Request(id, _)) => InvocationCause::Request(*id),
+            QueuedProcessInput::Input(Input::LinkUp(peer)) => InvocationCause::LinkUp(*peer),
+            QueuedProcessInput::Input(Input::LinkDown(peer)) => InvocationCause::LinkDown(*peer),
+            QueuedProcessInput::Input(Input::Wake) => InvocationCause::Timer,
+            QueuedProcessInput::Input(Input::Message(..)) => {
+                unreachable!("a message is queued with its number")
+            }
+            QueuedProcessInput::Message(number, ..) => InvocationCause::Message(*number),
+            QueuedProcessInput::SyncDone(..) => InvocationCause::SyncDone,
+            QueuedProcessInput::Timer(name) => InvocationCause::NamedTimer(name.clone()),
+            QueuedProcessInput::Shutdown => InvocationCause::Shutdown,
         }
     }
 
     /// Describes the input for the transcript: the action, and the `Debug` text of its content.
     fn describe(&self) -> (String, String) {
         match self {
-            ProcessWork::Input(Input::Request(id, request)) => {
+            QueuedProcessInput::Input(Input::Request(id, request)) => {
                 (format!("handles {id}"), format!("{request:?}"))
             }
-            ProcessWork::Input(Input::Message(from, message)) | ProcessWork::Message(_, from, message) => {
+            QueuedProcessInput::Input(Input::Message(from, message))
+            | QueuedProcessInput::Message(_, from, message) => {
                 (format!("receives from node {from}"), format!("{message:?}"))
             }
-            ProcessWork::Input(Input::LinkUp(peer)) => (format!("has a link to node {peer}"), String::new()),
-            ProcessWork::Input(Input::LinkDown(peer)) => {
+            QueuedProcessInput::Input(Input::LinkUp(peer)) => {
+                (format!("has a link to node {peer}"), String::new())
+            }
+            QueuedProcessInput::Input(Input::LinkDown(peer)) => {
                 (format!("loses its link to node {peer}"), String::new())
             }
-            ProcessWork::Input(Input::Wake) => ("handles its timer".to_owned(), String::new()),
-            ProcessWork::Timer(name) => (format!("handles the timer {name:?}"), String::new()),
-            ProcessWork::SyncDone(_, result) => ("completes a sync".to_owned(), format!("{result:?}")),
-            ProcessWork::Shutdown => ("begins to shut down".to_owned(), String::new()),
+            QueuedProcessInput::Input(Input::Wake) => ("handles its timer".to_owned(), String::new()),
+            QueuedProcessInput::Timer(name) => (format!("handles the timer {name:?}"), String::new()),
+            QueuedProcessInput::SyncDone(_, result) => ("completes a sync".to_owned(), format!("{result:?}")),
+            QueuedProcessInput::Shutdown => ("begins to shut down".to_owned(), String::new()),
         }
     }
 }
 
-impl<M: Machine> From<Input<M>> for ProcessWork<M> {
+impl<M: Machine> From<Input<M>> for QueuedProcessInput<M> {
     fn from(input: Input<M>) -> Self {
-        ProcessWork::Input(input)
+        QueuedProcessInput::Input(input)
     }
 }
 
-impl<M: Machine> Default for DrivenProcess<M> {
+impl<M: Machine> Default for ProcessRuntime<M> {
     fn default() -> Self {
-        DrivenProcess {
+        ProcessRuntime {
             inbox: VecDeque::new(),
             turn_scheduled: false,
             linked: BTreeSet::new(),
@@ -113,7 +118,7 @@ impl<M: Machine> Default for DrivenProcess<M> {
     }
 }
 
-impl<M: Machine> DrivenProcess<M> {
+impl<M: Machine> ProcessRuntime<M> {
     pub(super) fn is_idle(&self) -> bool {
         self.inbox.is_empty() && self.outbox.is_empty() && self.syncs.is_empty()
     }
@@ -121,7 +126,7 @@ impl<M: Machine> DrivenProcess<M> {
     /// Whether the machine has handled `LinkUp` for the current connection to `peer`. A message that was
     /// meant for a lost connection must not be sent over its successor.
     fn is_linked(&self, peer: Node) -> bool {
-        let is_change = |work: &ProcessWork<M>| matches!(work, ProcessWork::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
+        let is_change = |work: &QueuedProcessInput<M>| matches!(work, QueuedProcessInput::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
         self.linked.contains(&peer) && !self.inbox.iter().any(is_change)
     }
 }
@@ -141,7 +146,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
     }
 
     /// Queues work for the node's process, if it has one.
-    pub(super) fn enqueue(&mut self, world: &mut World<Self>, node: Node, work: ProcessWork<M>) {
+    pub(super) fn enqueue(&mut self, world: &mut World<Self>, node: Node, work: QueuedProcessInput<M>) {
         if self.machines[node.0].is_none() {
             return;
         }
@@ -167,9 +172,9 @@ impl<M: Machine> SimulationDriver<'_, M> {
             }
             let Some(work) = process.inbox.pop_front() else { break };
             match work {
-                ProcessWork::Input(Input::LinkUp(peer)) => drop(process.linked.insert(peer)),
-                ProcessWork::Input(Input::LinkDown(peer)) => drop(process.linked.remove(&peer)),
-                ProcessWork::Timer(ref name) if !process.timers.take_expired(name) => continue,
+                QueuedProcessInput::Input(Input::LinkUp(peer)) => drop(process.linked.insert(peer)),
+                QueuedProcessInput::Input(Input::LinkDown(peer)) => drop(process.linked.remove(&peer)),
+                QueuedProcessInput::Timer(ref name) if !process.timers.take_expired(name) => continue,
                 _ => {}
             }
             let Some(mut machine) = self.machines[node.0].take() else { break };
@@ -177,11 +182,13 @@ impl<M: Machine> SimulationDriver<'_, M> {
                 transcript.begin_step(world.now(), node, work.describe());
             }
             let result = self.call(world, node, work.stimulus(), |io| match work {
-                ProcessWork::Message(_, from, message) => machine.handle(Input::Message(from, message), io),
-                ProcessWork::Input(input) => machine.handle(input, io),
-                ProcessWork::Timer(name) => machine.timer_expired(&name, io),
-                ProcessWork::SyncDone(id, result) => machine.sync_done(id, result, io),
-                ProcessWork::Shutdown => machine.shutdown(io),
+                QueuedProcessInput::Message(_, from, message) => {
+                    machine.handle(Input::Message(from, message), io)
+                }
+                QueuedProcessInput::Input(input) => machine.handle(input, io),
+                QueuedProcessInput::Timer(name) => machine.timer_expired(&name, io),
+                QueuedProcessInput::SyncDone(id, result) => machine.sync_done(id, result, io),
+                QueuedProcessInput::Shutdown => machine.shutdown(io),
             });
             if let Err(exit) = result {
                 // The state of a failed machine may be half updated, so no invariant may see it.
@@ -237,7 +244,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
             self.enqueue(world, node, Input::Wake.into());
         }
         while let Some(name) = self.processes[node.0].timers.expire_next(local) {
-            self.enqueue(world, node, ProcessWork::Timer(name));
+            self.enqueue(world, node, QueuedProcessInput::Timer(name));
         }
     }
 
@@ -272,7 +279,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
             self.drop_machine(node, machine);
             return world.exit_after(node, Duration::ZERO, crashed());
         }
-        self.enqueue(world, node, ProcessWork::SyncDone(id, result));
+        self.enqueue(world, node, QueuedProcessInput::SyncDone(id, result));
     }
 
     /// Runs the machine's code. Its outputs are left in `self.outputs`.

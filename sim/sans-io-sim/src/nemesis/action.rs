@@ -17,9 +17,10 @@ pub struct Limits {
     pub domains: Vec<Vec<Node>>,
     /// The allowed actions, each with its relative frequency.
     pub actions: Vec<(Action, u64)>,
-    /// The shortest and the longest duration of each [`TimeScale`].
+    /// The shortest and the longest duration of each [`FaultDurationClass`].
     pub durations: [(Duration, Duration); 4],
-    /// The relative frequency of each [`TimeScale`], for crashes and resets, and for all other actions.
+    /// The relative frequency of each [`FaultDurationClass`], for crashes and resets, and for all other
+    /// actions.
     pub length_weights: [[u64; 4]; 2],
     pub latency_max: Duration,
     /// No injection starts before this time.
@@ -76,7 +77,7 @@ pub(super) struct ActionTargets<'a> {
 
 /// A class of fault durations, relative to the timeouts of the system under test.
 #[derive(Clone, Copy)]
-pub enum TimeScale {
+pub enum FaultDurationClass {
     /// A few network round trips.
     Short,
     /// Up to about an election timeout.
@@ -89,7 +90,7 @@ pub enum TimeScale {
 
 impl Limits {
     /// Draws a duration of the class `length`.
-    pub fn duration(&self, length: TimeScale, rng: &mut Rng) -> Duration {
+    pub fn duration(&self, length: FaultDurationClass, rng: &mut Rng) -> Duration {
         let (min, max) = self.durations[length as usize];
         let micros = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(log_uniform(micros(min), micros(max), rng))
@@ -102,9 +103,14 @@ impl Limits {
         others
     }
 
-    pub(super) fn length(&self, action: Action, rng: &mut Rng) -> TimeScale {
+    pub(super) fn length(&self, action: Action, rng: &mut Rng) -> FaultDurationClass {
         let weights = self.length_weights[usize::from(!action.is_instantaneous())];
-        let lengths = [TimeScale::Short, TimeScale::Medium, TimeScale::Long, TimeScale::VeryLong];
+        let lengths = [
+            FaultDurationClass::Short,
+            FaultDurationClass::Medium,
+            FaultDurationClass::Long,
+            FaultDurationClass::VeryLong,
+        ];
         pick_weighted(&lengths.map(|length| (length, weights[length as usize])), rng)
     }
 
@@ -203,8 +209,8 @@ impl Action {
             Action::ResetAll => limits.others(node).map(|other| Fault::Reset(node, other)).collect(),
             Action::Clog => vec![Fault::Clog(node)],
             Action::ResumeOutdated => {
-                let pause = duration.max(limits.duration(TimeScale::Long, rng) * 3 / 2);
-                let clog = pause + limits.duration(TimeScale::Medium, rng);
+                let pause = duration.max(limits.duration(FaultDurationClass::Long, rng) * 3 / 2);
+                let clog = pause + limits.duration(FaultDurationClass::Medium, rng);
                 return vec![(Fault::Pause(node), pause), (Fault::Clog(node), clog)];
             }
             Action::Latency => {
@@ -257,7 +263,7 @@ fn staggered_power_loss(
     let mut group = limits.group(node, rng);
     group.sort_by_cached_key(|node| (unsynced.contains(node), rng.next_u64()));
     let late = if !unsynced.is_empty() || rng.chance(1, 2) { group.len() / 2 } else { 0 };
-    let (_, election) = limits.durations[TimeScale::Long as usize];
+    let (_, election) = limits.durations[FaultDurationClass::Long as usize];
     let outage = |(index, node)| {
         let early = duration.min(election) * rng.between(1, 8) as u32 / 8;
         (Fault::PowerLoss(node), if index < late { early + election } else { early })

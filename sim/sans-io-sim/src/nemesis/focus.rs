@@ -2,8 +2,8 @@
 
 use super::action::Action;
 use super::draw::pick_weighted;
-use super::point::PointVisit;
-use super::site_budgets::{ONE, SiteHit};
+use super::point::InjectionPointVisit;
+use super::site_budgets::{InjectionSiteHit, ONE};
 use crate::fault::PointKind;
 use crate::rng::{Rng, mix};
 
@@ -17,7 +17,7 @@ const OCCURRENCES_MAX: u64 = 16;
 /// A run focuses on one in this many markers.
 const FOCUS_ONE_IN: u64 = 12;
 
-pub(super) struct FaultFocus {
+pub(super) struct MarkerTargeting {
     /// The actions at rare markers, each with its relative frequency.
     actions: Vec<(Action, u64)>,
     budget: u64,
@@ -26,22 +26,26 @@ pub(super) struct FaultFocus {
     rng: Rng,
 }
 
-impl FaultFocus {
+impl MarkerTargeting {
     pub(super) fn new(actions: Vec<(Action, u64)>, mut rng: Rng) -> Self {
         // Some runs have no reserved faults, because a bug may need a rare operation to complete.
         let budget = if rng.chance(9, 10) { BUDGET } else { 0 };
-        FaultFocus { actions, budget, key: rng.chance(2, 3).then(|| rng.next_u64()), rng }
+        MarkerTargeting { actions, budget, key: rng.chance(2, 3).then(|| rng.next_u64()), rng }
     }
 
     /// Whether `visit` is one of the markers at which this run concentrates its ordinary faults.
-    pub(super) fn contains(&self, visit: &PointVisit<'_>) -> bool {
+    pub(super) fn contains(&self, visit: &InjectionPointVisit<'_>) -> bool {
         visit.kind == PointKind::Marker
             && self.key.is_some_and(|key| mix(key ^ visit.site).is_multiple_of(FOCUS_ONE_IN))
     }
 
     /// Randomly decides whether to spend a reserved injection on `visit`, and on which action. The first
     /// occurrence of a rare marker always gets one, because there may be no second.
-    pub(super) fn action(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> Option<Action> {
+    pub(super) fn action(
+        &mut self,
+        visit: &InjectionPointVisit<'_>,
+        hit: InjectionSiteHit,
+    ) -> Option<Action> {
         let percent = visit.reach_percent?.max(RARE_PERCENT_MAX);
         let is_first = hit.count == 1;
         let kept = if is_first && percent == RARE_PERCENT_MAX { 0 } else { BUDGET / 2 };

@@ -4,9 +4,9 @@
 //! single fault seldom does that, because messages are in flight for less than a millisecond. The plans here
 //! hold messages back first. Both ends then have different views, which they must reconcile.
 
-use super::action::{Limits, TimeScale};
-use super::point::{FaultHazard, FaultInjection, PointVisit};
-use super::site_budgets::{ONE, SiteHit};
+use super::action::{FaultDurationClass, Limits};
+use super::point::{FaultInjection, InjectionPointVisit, VulnerableMoment};
+use super::site_budgets::{InjectionSiteHit, ONE};
 use crate::fault::Fault;
 use crate::host::Node;
 use crate::rng::Rng;
@@ -35,31 +35,39 @@ impl MessageLoss {
     }
 
     /// Randomly decides whether to inject a loss at `visit`, whose site is one of `sites`.
-    pub(super) fn is_due(&mut self, visit: &PointVisit<'_>, hit: SiteHit, sites: u64) -> bool {
+    pub(super) fn is_due(
+        &mut self,
+        visit: &InjectionPointVisit<'_>,
+        hit: InjectionSiteHit,
+        sites: u64,
+    ) -> bool {
         let (rate, sites) =
-            if visit.hazard == Some(FaultHazard::QuorumChange) { (1, 2) } else { (self.rate, sites) };
+            if visit.hazard == Some(VulnerableMoment::QuorumChange) { (1, 2) } else { (self.rate, sites) };
         self.budget > 0 && visit.at >= self.paused_until && self.rng.chance(rate * hit.tokens, sites * ONE)
     }
 
     /// The faults that cause one loss, usually on the link to the peer of `visit`.
-    pub(super) fn plan(&mut self, visit: &PointVisit<'_>, limits: &Limits) -> Vec<FaultInjection> {
+    pub(super) fn plan(&mut self, visit: &InjectionPointVisit<'_>, limits: &Limits) -> Vec<FaultInjection> {
         let (node, rng) = (visit.node, &mut self.rng);
         let mut peers = limits.shuffled_others(node, rng);
         if rng.chance(4, 5) {
             peers.sort_by_key(|peer| Some(*peer) != visit.peer);
         }
-        let plan: Vec<FaultInjection> = if visit.hazard == Some(FaultHazard::QuorumChange) || rng.chance(1, 6)
+        let plan: Vec<FaultInjection> = if visit.hazard == Some(VulnerableMoment::QuorumChange)
+            || rng.chance(1, 6)
         {
             // The node's messages reach only some peers. It then crashes until the others have held an
             // election.
-            let hold = limits.duration(TimeScale::Medium, rng) / 2;
+            let hold = limits.duration(FaultDurationClass::Medium, rng) / 2;
             peers.truncate(1 + usize::from(peers.len() > 3 && rng.chance(1, 2)));
-            let crash = injection(hold, limits.duration(TimeScale::Long, rng), Fault::Kill(node));
+            let crash = injection(hold, limits.duration(FaultDurationClass::Long, rng), Fault::Kill(node));
             peers.iter().flat_map(|peer| hold_and_reset(node, *peer, hold)).chain([crash]).collect()
         } else {
             // The other direction works meanwhile, so requests take effect while their responses are lost.
-            let hold =
-                limits.duration(if rng.chance(1, 3) { TimeScale::Short } else { TimeScale::Medium }, rng);
+            let hold = limits.duration(
+                if rng.chance(1, 3) { FaultDurationClass::Short } else { FaultDurationClass::Medium },
+                rng,
+            );
             peers.truncate(*rng.pick(&[1, peers.len()]));
             let is_outbound = rng.chance(1, 2);
             let links = peers.iter().map(|peer| if is_outbound { (node, *peer) } else { (*peer, node) });

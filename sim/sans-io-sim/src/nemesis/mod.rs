@@ -1,8 +1,8 @@
 //! The nemesis: decides at each injection point of a run whether to inject faults. `SEARCH.md` describes the
 //! design, and Quorate's `docs/internals/search.md` its variant for long runs.
 //!
-//! The caller describes each point as a [`PointVisit`], and schedules the returned [`NemesisStep`]s. This
-//! module is internal, and may change in any version.
+//! The caller describes each point as a [`InjectionPointVisit`], and schedules the returned [`NemesisStep`]s.
+//! This module is internal, and may change in any version.
 
 mod action;
 mod draw;
@@ -14,9 +14,9 @@ mod site_budgets;
 #[cfg(test)]
 mod tests;
 
-pub use action::{Action, Limits, TimeScale};
+pub use action::{Action, FaultDurationClass, Limits};
 pub use draw::log_uniform;
-pub use point::{FaultHazard, FaultInjection, NemesisStep, PointVisit};
+pub use point::{FaultInjection, InjectionPointVisit, NemesisStep, VulnerableMoment};
 pub use site_budgets::InjectionSite;
 pub(crate) use site_budgets::{SiteBudgets, SiteFrequencies};
 
@@ -25,10 +25,10 @@ use crate::host::Node;
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 use action::ActionTargets;
-use focus::FaultFocus;
+use focus::MarkerTargeting;
 use message_loss::MessageLoss;
 use policy::NemesisPolicy;
-use site_budgets::{ONE, SiteHit};
+use site_budgets::{InjectionSiteHit, ONE};
 use std::sync::Arc;
 
 /// The maximum number of injection sites at which a run repeats a fault whenever the site recurs.
@@ -42,7 +42,7 @@ pub struct Nemesis {
     limits: Limits,
     policy: NemesisPolicy,
     shares: SiteBudgets,
-    focus: Option<FaultFocus>,
+    focus: Option<MarkerTargeting>,
     message_loss: Option<MessageLoss>,
     rng: Rng,
     /// The end time of each injected fault that is still active.
@@ -55,7 +55,7 @@ pub struct Nemesis {
     last_target: Option<Node>,
     chain: Option<FollowUpFault>,
     /// The faults that may be injected again each time that the run reaches the same injection site.
-    rules: Vec<(InjectionSite, Action, TimeScale)>,
+    rules: Vec<(InjectionSite, Action, FaultDurationClass)>,
 }
 
 /// A follow-up fault that is to be injected soon after an earlier fault.
@@ -78,7 +78,7 @@ impl Nemesis {
         mut rng: Rng,
     ) -> Self {
         Nemesis {
-            focus: Some(FaultFocus::new(marker_actions, rng.fork("focus"))),
+            focus: Some(MarkerTargeting::new(marker_actions, rng.fork("focus"))),
             message_loss: loses_messages.then(|| MessageLoss::new(rng.fork("message loss"))),
             ..Nemesis::new(NemesisPolicy::sparse(&limits, &mut rng), limits, SiteBudgets::default(), rng)
         }
@@ -117,20 +117,20 @@ impl Nemesis {
         &self.limits
     }
 
-    /// Whether this run cuts the power at [`FaultHazard::Acknowledgement`]. Slow disks make that more
+    /// Whether this run cuts the power at [`VulnerableMoment::Acknowledgement`]. Slow disks make that more
     /// effective.
     pub fn targets_unsynced_writes(&self) -> bool {
         self.policy.hazard_rate > 0
     }
 
     /// Returns the faults to inject at `visit`.
-    pub fn at_point(&mut self, visit: &PointVisit<'_>) -> Vec<NemesisStep> {
+    pub fn at_point(&mut self, visit: &InjectionPointVisit<'_>) -> Vec<NemesisStep> {
         let hit = self.shares.hit(visit.site, visit.kind, visit.at);
         self.decide(visit, hit).unwrap_or_default()
     }
 
     /// Records a point that a mutated run replays, with the faults that the original run injected there.
-    pub(crate) fn replay(&mut self, visit: &PointVisit<'_>, injections: &[FaultInjection]) {
+    pub(crate) fn replay(&mut self, visit: &InjectionPointVisit<'_>, injections: &[FaultInjection]) {
         self.shares.hit(visit.site, visit.kind, visit.at);
         for injection in injections.iter().filter(|injection| is_additive(&injection.fault)) {
             self.additive.push((visit.at + injection.delay + injection.duration, injection.fault.clone()));
@@ -142,7 +142,7 @@ impl Nemesis {
         std::mem::take(&mut self.shares).into_counts()
     }
 
-    fn decide(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> Option<Vec<NemesisStep>> {
+    fn decide(&mut self, visit: &InjectionPointVisit<'_>, hit: InjectionSiteHit) -> Option<Vec<NemesisStep>> {
         self.policy.waits_for_answer &= visit.kind != PointKind::Answer;
         if self.policy.waits_for_answer || visit.at < self.quiet_until {
             return None;
@@ -150,8 +150,12 @@ impl Nemesis {
         self.active_until.retain(|end| *end > visit.at);
         // A rare marker has its own budget, and ignores the limit on overlapping faults.
         if let Some(action) = self.focus.as_mut().and_then(|focus| focus.action(visit, hit)) {
-            let length =
-                *self.rng.pick(&[TimeScale::Short, TimeScale::Medium, TimeScale::Medium, TimeScale::Long]);
+            let length = *self.rng.pick(&[
+                FaultDurationClass::Short,
+                FaultDurationClass::Medium,
+                FaultDurationClass::Medium,
+                FaultDurationClass::Long,
+            ]);
             let (delay, peer) = (self.delay(visit), self.peer(visit, visit.node));
             let targets = ActionTargets { node: visit.node, peer, unsynced: visit.unsynced };
             return Some(self.steps(visit.at, delay, targets, &[(action, length)]));
@@ -172,7 +176,7 @@ impl Nemesis {
         if let Some(action) = self.crash_of_unsynced(visit, hit).filter(|action| self.limits.allows(*action))
         {
             let length = match visit.hazard {
-                Some(FaultHazard::Acknowledgement) => TimeScale::Short,
+                Some(VulnerableMoment::Acknowledgement) => FaultDurationClass::Short,
                 _ => self.limits.length(action, &mut self.rng),
             };
             return Some(self.inject(visit, visit.node, action, length));
@@ -199,29 +203,33 @@ impl Nemesis {
     }
 
     /// Randomly decides whether to crash the node at this injection point while writes are unsynced.
-    fn crash_of_unsynced(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> Option<Action> {
+    fn crash_of_unsynced(
+        &mut self,
+        visit: &InjectionPointVisit<'_>,
+        hit: InjectionSiteHit,
+    ) -> Option<Action> {
         use Action::{Kill, PowerLoss, PowerLossGroup, PowerLossStaggered};
         let (hazard, policy) = (visit.hazard?, &self.policy);
         let by_share = (policy.hazard_rate * (hit.share / policy.hazard_sites), ONE);
         let ((chances, out_of), actions): (_, &[Action]) = match hazard {
-            FaultHazard::Sync => (by_share, &[Kill, PowerLoss]),
-            FaultHazard::UnsyncedOutput { is_stranded } => {
+            VulnerableMoment::Sync => (by_share, &[Kill, PowerLoss]),
+            VulnerableMoment::UnsyncedOutput { is_stranded } => {
                 let stranded = if is_stranded { policy.stranded_percent } else { 0 };
                 (
                     (stranded.max(policy.unsynced_percent / hit.count.isqrt()), 100),
                     &[PowerLoss, PowerLossGroup],
                 )
             }
-            FaultHazard::Acknowledgement if self.active_until.is_empty() => {
+            VulnerableMoment::Acknowledgement if self.active_until.is_empty() => {
                 (by_share, &[PowerLoss, PowerLossStaggered, PowerLossStaggered, PowerLossStaggered])
             }
-            FaultHazard::Acknowledgement | FaultHazard::QuorumChange => return None,
+            VulnerableMoment::Acknowledgement | VulnerableMoment::QuorumChange => return None,
         };
         self.rng.chance(chances, out_of).then(|| *self.rng.pick(actions))
     }
 
     /// Randomly decides whether to inject a fault at this injection point.
-    fn is_due(&mut self, visit: &PointVisit<'_>, hit: SiteHit) -> bool {
+    fn is_due(&mut self, visit: &InjectionPointVisit<'_>, hit: InjectionSiteHit) -> bool {
         if visit.is_branch {
             let skip = self.rng.below(BRANCH_WINDOW);
             self.chain = Some(FollowUpFault { after: visit.at, node: None, skip, passed: Vec::new() });
@@ -253,10 +261,10 @@ impl Nemesis {
     /// Spends budget on `action` and on any actions drawn to accompany it. May also schedule a follow-up.
     fn inject(
         &mut self,
-        visit: &PointVisit<'_>,
+        visit: &InjectionPointVisit<'_>,
         target: Node,
         action: Action,
-        length: TimeScale,
+        length: FaultDurationClass,
     ) -> Vec<NemesisStep> {
         let (delay, peer) = (self.delay(visit), self.peer(visit, target));
         let actions = self.with_companions(action, length);
@@ -291,7 +299,7 @@ impl Nemesis {
         at: Instant,
         delay: Duration,
         targets: ActionTargets<'_>,
-        actions: &[(Action, TimeScale)],
+        actions: &[(Action, FaultDurationClass)],
     ) -> Vec<NemesisStep> {
         let (mut steps, exclusive) = (Vec::new(), self.policy.is_rolling);
         for &(action, length) in actions {
@@ -317,7 +325,11 @@ impl Nemesis {
         steps
     }
 
-    fn with_companions(&mut self, action: Action, length: TimeScale) -> Vec<(Action, TimeScale)> {
+    fn with_companions(
+        &mut self,
+        action: Action,
+        length: FaultDurationClass,
+    ) -> Vec<(Action, FaultDurationClass)> {
         let mut actions = vec![(action, length)];
         if self.rng.chance(self.policy.pair_percent, 100) {
             actions.extend(
@@ -336,17 +348,17 @@ impl Nemesis {
 
     /// Draws the delay from the injection point to the fault. A delay of 0 interrupts the node's handler, and
     /// a delay of 1 ns lets the handler finish first.
-    fn delay(&mut self, visit: &PointVisit<'_>) -> Duration {
+    fn delay(&mut self, visit: &InjectionPointVisit<'_>) -> Duration {
         match self.rng.below(20) {
-            0..2 if !self.policy.is_rolling => self.limits.duration(TimeScale::Short, &mut self.rng),
-            2 if !self.policy.is_rolling => self.limits.duration(TimeScale::Medium, &mut self.rng),
+            0..2 if !self.policy.is_rolling => self.limits.duration(FaultDurationClass::Short, &mut self.rng),
+            2 if !self.policy.is_rolling => self.limits.duration(FaultDurationClass::Medium, &mut self.rng),
             5.. if visit.is_interruptible => Duration::ZERO,
             _ => Duration::from_nanos(1),
         }
     }
 
     /// Picks a node other than `node`: usually the other end of the message at the injection point.
-    fn peer(&mut self, visit: &PointVisit<'_>, node: Node) -> Node {
+    fn peer(&mut self, visit: &InjectionPointVisit<'_>, node: Node) -> Node {
         let nodes = self.limits.nodes;
         match visit.peer.into_iter().chain([visit.node]).find(|end| *end != node && end.0 < nodes) {
             Some(end) if self.rng.chance(3, 4) => end,

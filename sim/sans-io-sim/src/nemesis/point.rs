@@ -7,27 +7,28 @@ use crate::time::{Duration, Instant};
 
 /// One occurrence of an injection point.
 #[derive(Clone, Copy)]
-pub struct PointVisit<'a> {
+pub struct InjectionPointVisit<'a> {
     pub at: Instant,
     pub site: InjectionSite,
     pub kind: PointKind,
     pub node: Node,
     /// The other node of a message or link.
     pub peer: Option<Node>,
-    pub hazard: Option<FaultHazard>,
+    pub hazard: Option<VulnerableMoment>,
     /// For a marker, the percentage of runs that reach it.
     pub reach_percent: Option<u64>,
     /// The nodes with unsynced writes, if known.
     pub unsynced: &'a [Node],
-    /// Whether a crash may interrupt the node's handler. Otherwise faults start after [`PointVisit::at`].
+    /// Whether a crash may interrupt the node's handler. Otherwise faults start after
+    /// [`InjectionPointVisit::at`].
     pub is_interruptible: bool,
     /// Whether a mutated run diverges here from the run that it has replayed.
     pub is_branch: bool,
 }
 
-impl PointVisit<'_> {
+impl InjectionPointVisit<'_> {
     pub fn new(at: Instant, site: InjectionSite, kind: PointKind, node: Node) -> Self {
-        PointVisit {
+        InjectionPointVisit {
             at,
             site,
             kind,
@@ -44,7 +45,7 @@ impl PointVisit<'_> {
 
 /// A reason why a particular fault is likely to do harm at an injection point.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum FaultHazard {
+pub enum VulnerableMoment {
     /// The node is about to sync its writes.
     Sync,
     /// The node sends a message or a response while it has unsynced writes. Writes are stranded if a kill or

@@ -1,7 +1,7 @@
 //! The random parameters of one run's nemesis. Each run uses only a few fault actions and a few kinds of
 //! injection point (swarm testing), because an even mix of everything rarely reaches an extreme state.
 
-use super::action::{Action, Limits, TimeScale};
+use super::action::{Action, FaultDurationClass, Limits};
 use super::draw::{log_uniform, pick_weighted};
 use super::site_budgets::SiteFrequencies;
 use crate::fault::PointKind::{
@@ -29,7 +29,7 @@ const ROLLING_ACTIONS: [(Action, u64); 5] = [
 #[derive(Default)]
 pub(super) struct NemesisPolicy {
     /// The fault actions that this run may inject, each with its usual duration.
-    pub(super) actions: Vec<(Action, TimeScale)>,
+    pub(super) actions: Vec<(Action, FaultDurationClass)>,
     /// The kinds of injection point at which `actions` are injected.
     pub(super) kinds: &'static [PointKind],
     /// The expected number of distinct injection sites in a run at which this policy may inject a fault.
@@ -54,7 +54,7 @@ pub(super) struct NemesisPolicy {
     /// The probability that another injection follows soon after an injection.
     pub(super) chain_percent: u64,
     /// The usual timing and target of a follow-up injection (see `chain_percent`).
-    pub(super) chain_style: FollowUpStyle,
+    pub(super) chain_style: FollowUpFaultTiming,
     /// The probability that a fault is injected again whenever the run reaches the same injection site.
     pub(super) repeat_percent: u64,
     /// The probability that a second fault is injected on the same node at the same time.
@@ -73,7 +73,7 @@ pub(super) struct NemesisPolicy {
 
 /// The timing and target of a follow-up injection, relative to the injection before it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct FollowUpStyle {
+pub(super) struct FollowUpFaultTiming {
     /// Whether the follow-up fault waits until the previous fault has ended, and so hits the recovery.
     pub(super) after_end: bool,
     pub(super) same_node: bool,
@@ -97,7 +97,7 @@ impl NemesisPolicy {
     fn rolling(action: Action, frequencies: &SiteFrequencies, rng: &mut Rng) -> Self {
         let (kinds, sites) = draw_kinds(false, frequencies, rng);
         NemesisPolicy {
-            actions: vec![(action, TimeScale::VeryLong)],
+            actions: vec![(action, FaultDurationClass::VeryLong)],
             kinds,
             sites,
             is_rolling: true,
@@ -106,7 +106,10 @@ impl NemesisPolicy {
             budget: 32,
             overlap_max: 1,
             chain_percent: 100,
-            chain_style: FollowUpStyle { window: (sites * 3 / 5).max(6), ..FollowUpStyle::default() },
+            chain_style: FollowUpFaultTiming {
+                window: (sites * 3 / 5).max(6),
+                ..FollowUpFaultTiming::default()
+            },
             clock_percent: *rng.pick(&[0, 90]),
             ..NemesisPolicy::default()
         }
@@ -137,7 +140,7 @@ impl NemesisPolicy {
             overlap_max: 1 + rng.index(3),
             outages_max: None,
             chain_percent: *rng.pick(&[25, 50, 90]),
-            chain_style: FollowUpStyle::draw(sites, rng),
+            chain_style: FollowUpFaultTiming::draw(sites, rng),
             repeat_percent: *rng.pick(&[0, 50]),
             pair_percent: *rng.pick(&[0, 50]),
             clock_percent: if rng.chance(3, 4) { 90 } else { 0 },
@@ -161,38 +164,42 @@ impl NemesisPolicy {
             overlap_max: usize::MAX,
             outages_max: Some(*rng.pick(&[1, 1, 2])),
             chain_percent: *rng.pick(&[0, 35, 70]),
-            chain_style: FollowUpStyle::draw(60, rng),
+            chain_style: FollowUpFaultTiming::draw(60, rng),
             pair_percent: *rng.pick(&[0, 40]),
             ..NemesisPolicy::default()
         }
     }
 
     /// One of the enabled actions, with a duration.
-    pub(super) fn action(&self, limits: &Limits, rng: &mut Rng) -> (Action, TimeScale) {
+    pub(super) fn action(&self, limits: &Limits, rng: &mut Rng) -> (Action, FaultDurationClass) {
         let (action, usual) = *rng.pick(&self.actions);
         (action, if self.is_rolling || rng.chance(3, 5) { usual } else { limits.length(action, rng) })
     }
 
     /// Draws the timing and target of the next follow-up injection.
-    pub(super) fn next_chain_style(&self, rng: &mut Rng) -> FollowUpStyle {
+    pub(super) fn next_chain_style(&self, rng: &mut Rng) -> FollowUpFaultTiming {
         if self.is_rolling || rng.chance(3, 4) {
             self.chain_style
         } else {
-            FollowUpStyle::draw(self.sites, rng)
+            FollowUpFaultTiming::draw(self.sites, rng)
         }
     }
 }
 
-impl FollowUpStyle {
+impl FollowUpFaultTiming {
     fn draw(sites: u64, rng: &mut Rng) -> Self {
         let after_end = rng.chance(1, 2);
         let same_node = rng.chance(if after_end { 3 } else { 1 }, 5);
-        FollowUpStyle { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
+        FollowUpFaultTiming { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
     }
 }
 
 /// Draws two to eight of the `allowed` actions, each with its usual duration.
-fn draw_actions(allowed: &[(Action, u64)], limits: &Limits, rng: &mut Rng) -> Vec<(Action, TimeScale)> {
+fn draw_actions(
+    allowed: &[(Action, u64)],
+    limits: &Limits,
+    rng: &mut Rng,
+) -> Vec<(Action, FaultDurationClass)> {
     let count = if allowed.is_empty() { 0 } else { log_uniform(2, 8, rng) };
     let draw = |_| {
         let action = pick_weighted(allowed, rng);

@@ -74,7 +74,7 @@ struct TokenBucket {
 
 /// One occurrence of a site.
 #[derive(Clone, Copy)]
-pub(super) struct SiteHit {
+pub(super) struct InjectionSiteHit {
     /// How often this run has reached the site, including this time.
     pub(super) count: u64,
     /// The tokens that the occurrence has spent: half of [`ONE`] after a long pause, and fewer otherwise.
@@ -93,7 +93,7 @@ impl SiteBudgets {
         SiteBudgets { frequencies: None, ..self }
     }
 
-    pub(super) fn hit(&mut self, site: InjectionSite, kind: PointKind, at: Instant) -> SiteHit {
+    pub(super) fn hit(&mut self, site: InjectionSite, kind: PointKind, at: Instant) -> InjectionSiteHit {
         let bucket =
             self.buckets.entry(site).or_insert(TokenBucket { kind, count: 0, tokens: ONE, refilled_at: at });
         let elapsed = at.saturating_since(bucket.refilled_at).min(REFILL_TIME);
@@ -106,7 +106,7 @@ impl SiteBudgets {
             None if count <= EARLY_OCCURRENCES_MAX => EARLY_WEIGHT * tokens,
             None => tokens,
         };
-        SiteHit { count, tokens, share }
+        InjectionSiteHit { count, tokens, share }
     }
 
     /// The number of sites that share a run's faults. Without earlier runs, `expected` is a lower bound.

@@ -1,6 +1,6 @@
 //! Tests of a nemesis that knows no earlier runs. `campaign/tests.rs` covers the other kind.
 
-use super::{Action, FaultHazard, FaultInjection, Limits, Nemesis, NemesisStep, PointVisit};
+use super::{Action, FaultInjection, InjectionPointVisit, Limits, Nemesis, NemesisStep, VulnerableMoment};
 use crate::fault::{Fault, PointKind};
 use crate::{Duration, Instant, Node, Rng};
 
@@ -17,19 +17,20 @@ fn nemesis(seed: u64) -> Nemesis {
         heal_at: Instant::from_millis(1_000_000),
     };
     let mut nemesis = Nemesis::independent(limits, vec![(Action::Stop, 1)], true, Rng::from_seed(seed));
-    nemesis.at_point(&PointVisit::new(Instant::ZERO, 0, PointKind::Answer, Node(0)));
+    nemesis.at_point(&InjectionPointVisit::new(Instant::ZERO, 0, PointKind::Answer, Node(0)));
     nemesis
 }
 
-fn injections(nemesis: &mut Nemesis, visit: &PointVisit<'_>) -> Vec<FaultInjection> {
+fn injections(nemesis: &mut Nemesis, visit: &InjectionPointVisit<'_>) -> Vec<FaultInjection> {
     let injection =
         |step| if let NemesisStep::Fault(injection) = step { injection } else { panic!("{step:?}") };
     nemesis.at_point(visit).into_iter().map(injection).collect()
 }
 
-fn marker(second: u64, site: u64, reach_percent: u64) -> PointVisit<'static> {
-    let visit = PointVisit::new(Instant::from_millis(1_000 * second), site, PointKind::Marker, Node(1));
-    PointVisit { reach_percent: Some(reach_percent), ..visit }
+fn marker(second: u64, site: u64, reach_percent: u64) -> InjectionPointVisit<'static> {
+    let visit =
+        InjectionPointVisit::new(Instant::from_millis(1_000 * second), site, PointKind::Marker, Node(1));
+    InjectionPointVisit { reach_percent: Some(reach_percent), ..visit }
 }
 
 #[test]
@@ -52,14 +53,18 @@ fn a_rare_marker_gets_a_fault_after_common_markers_have_spent_the_budget() {
 
 #[test]
 fn every_blocked_link_is_reset_before_it_releases_its_messages() {
-    for hazard in [None, Some(FaultHazard::QuorumChange)] {
+    for hazard in [None, Some(VulnerableMoment::QuorumChange)] {
         let mut blocks = 0;
         for seed in 0..50 {
             let mut nemesis = nemesis(seed);
             for second in 1..20 {
-                let visit =
-                    PointVisit::new(Instant::from_millis(1_000 * second), second, PointKind::Send, Node(0));
-                let plan = injections(&mut nemesis, &PointVisit { hazard, ..visit });
+                let visit = InjectionPointVisit::new(
+                    Instant::from_millis(1_000 * second),
+                    second,
+                    PointKind::Send,
+                    Node(0),
+                );
+                let plan = injections(&mut nemesis, &InjectionPointVisit { hazard, ..visit });
                 for block in &plan {
                     let Fault::Block(from, to) = block.fault else { continue };
                     let is_in_time = |reset: &FaultInjection| {

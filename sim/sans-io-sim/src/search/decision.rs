@@ -44,26 +44,26 @@ impl FailureRate {
 ///
 /// ```
 /// use sans_io_sim::Instant;
-/// use sans_io_sim::search::{CausalityConclusion, SamplingPlan};
+/// use sans_io_sim::search::{CausalityConclusion, ReseedSamplingPlan};
 ///
 /// // The failure is rare before 250 ms, and certain afterwards.
 /// let fails = |at: Instant, seed: u64| at.as_millis() >= 250 || seed % 10 == 0;
 /// let end = Instant::from_millis(1_000);
-/// let chances = SamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
+/// let chances = ReseedSamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
 /// let (before, after) = CausalityConclusion::of(&chances).window().unwrap();
 /// assert_eq!((before.from.as_millis(), after.from.as_millis()), (240, 250));
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct SamplingPlan {
+pub struct ReseedSamplingPlan {
     intervals: u64,
     runs: usize,
 }
 
-impl SamplingPlan {
+impl ReseedSamplingPlan {
     /// Each pass divides its period into `intervals` parts, and repeats the run `runs` times from each
     /// boundary.
     pub const fn new(intervals: u64, runs: usize) -> Self {
-        SamplingPlan { intervals, runs }
+        ReseedSamplingPlan { intervals, runs }
     }
 
     /// The usual total number of repetitions. More are needed if a confirmation moves the window.
@@ -85,7 +85,7 @@ impl SamplingPlan {
         fails: impl Fn(Instant, u64) -> bool + Sync,
         on_run: &dyn Fn(),
     ) -> Vec<FailureRate> {
-        let SamplingPlan { intervals, runs } = self;
+        let ReseedSamplingPlan { intervals, runs } = self;
         let measure = |from: Instant, seeds: Range<usize>| {
             let seeds: Vec<u64> = seeds.map(|seed| mix(seed as u64 + 1)).collect();
             let results = in_order(&seeds, jobs, |seed| fails(from, *seed), || true, |_| false, |_| on_run());
@@ -134,7 +134,7 @@ fn last_undecided(chances: &[FailureRate]) -> Option<usize> {
     chances.iter().rposition(|chance| !is_decided(chance)).filter(|index| index + 1 < chances.len())
 }
 
-/// The conclusion that the failure rates of [`SamplingPlan::measure`] support. `Display` prints it as a
+/// The conclusion that the failure rates of [`ReseedSamplingPlan::measure`] support. `Display` prints it as a
 /// sentence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -216,7 +216,7 @@ fn p_value(before: FailureRate, after: FailureRate) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{CausalityConclusion, FailureRate, Instant, SamplingPlan, mix, p_value};
+    use super::{CausalityConclusion, FailureRate, Instant, ReseedSamplingPlan, mix, p_value};
 
     /// Builds one measurement for each element of `failed`, with that many failures in `runs` repetitions.
     fn chances(runs: usize, failed: &[usize]) -> Vec<FailureRate> {
@@ -248,7 +248,7 @@ mod tests {
         let first: Vec<u64> = (1..=20).map(mix).collect();
         let fails = |at: Instant, seed| at.as_millis() >= if first.contains(&seed) { 100 } else { 900 };
         let end = Instant::from_millis(1_000);
-        let chances = SamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
+        let chances = ReseedSamplingPlan::new(10, 20).measure(end, end, 1, fails, &|| {});
         let (before, after) = CausalityConclusion::of(&chances).window().expect("the failure is decided");
         assert_eq!((before.failed, before.runs, after.runs, after.from.as_millis()), (0, 60, 60, 900));
     }

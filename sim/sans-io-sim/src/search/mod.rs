@@ -5,7 +5,7 @@ mod parallel;
 mod runner;
 mod shrink;
 
-pub use decision::{CausalityConclusion, FailureRate, SamplingPlan};
+pub use decision::{CausalityConclusion, FailureRate, ReseedSamplingPlan};
 pub use parallel::in_order;
 pub use runner::{SearchTarget, SeedRunner, SeedSchedule};
 pub use shrink::{CaseReducer, ShrinkAttempt, ShrinkBudget};

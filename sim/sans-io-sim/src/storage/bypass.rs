@@ -29,7 +29,7 @@ pub(super) struct FileUsage {
 }
 
 #[derive(Default)]
-pub(super) struct MisuseSigns {
+pub(super) struct DiskBypassEvidence {
     bypass: Option<String>,
     ignores_acknowledgements: bool,
 }
@@ -86,7 +86,7 @@ impl FileUsage {
         workload: &RecordedRun,
         recover: &WatchedRecovery<'_>,
         has_passed: bool,
-    ) -> MisuseSigns {
+    ) -> DiskBypassEvidence {
         let (disk, acknowledged) = workload.state_after(workload.calls.len());
         disk.lose(&[]);
         let passes =
@@ -130,7 +130,7 @@ impl FileUsage {
         } else {
             None
         };
-        MisuseSigns {
+        DiskBypassEvidence {
             bypass,
             ignores_acknowledgements: !self.has_read_acknowledged || acknowledged.is_empty(),
         }
@@ -149,7 +149,7 @@ impl FileUsage {
     }
 }
 
-impl MisuseSigns {
+impl DiskBypassEvidence {
     /// A sign fails a test that has no other failure. Otherwise it may explain the failures.
     pub(super) fn add_to(self, report: &mut Report) {
         match self.bypass {

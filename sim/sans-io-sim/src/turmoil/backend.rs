@@ -7,7 +7,7 @@ use crate::fault_class::FaultClass;
 use crate::machine::transcript::RunTranscript;
 use crate::machine::{CampaignSetup, History, RunOptions, RunOutcome, RunPlan, SimulationBackend};
 use crate::time::Instant;
-use crate::world::{NetworkConfig, SimConfig, TriggerProbe, World};
+use crate::world::{FaultPointReporter, NetworkConfig, SimConfig, World};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
@@ -87,7 +87,7 @@ where
         setup: &CampaignSetup<Program<Q, A>>,
         plan: &RunPlan<Q>,
         options: RunOptions,
-        prepare: Box<dyn FnOnce(&TriggerProbe) + '_>,
+        prepare: Box<dyn FnOnce(&FaultPointReporter) + '_>,
     ) -> RunOutcome<Program<Q, A>> {
         // A case file may contain any fault.
         require_injectable(plan);

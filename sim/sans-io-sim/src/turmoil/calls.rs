@@ -4,7 +4,8 @@
 
 use crate::host::Node;
 use crate::machine::{
-    BuiltInInvariant, CampaignSetup, Client, Finding, Machine, RequestId, RequestTime, RunPlan, Violation,
+    BuiltInInvariant, CampaignSetup, Client, InvariantFailure, Machine, RequestId, RequestTime, RunPlan,
+    Violation,
 };
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
@@ -119,7 +120,7 @@ impl<'a, M: Machine> ClientCalls<'a, M> {
     }
 
     /// Reports a call that has exceeded its time after the heal.
-    pub(super) fn overdue(&self, now: Instant) -> Option<Finding> {
+    pub(super) fn overdue(&self, now: Instant) -> Option<InvariantFailure> {
         let is_overdue =
             |call: &&ClientCall| now.saturating_since(call.started_at.max(self.plan.heal_at)) > self.timeout;
         let call = self.pending.values().find(is_overdue)?;
@@ -134,12 +135,15 @@ impl<'a, M: Machine> ClientCalls<'a, M> {
 
 impl ClientCall {
     /// Reports that the client gave up on this call, if it is a final call.
-    pub(super) fn unanswered(&self) -> Option<Finding> {
+    pub(super) fn unanswered(&self) -> Option<InvariantFailure> {
         let message = format!("the {} got no answer, although all faults had ended", self.id);
         self.id.is_last().then(|| self.violates(BuiltInInvariant::Availability.name(), message))
     }
 
-    fn violates(&self, invariant: &'static str, message: String) -> Finding {
-        Finding { invariant, violation: Violation::built_in(message).about([self.id]).at_nodes([self.node]) }
+    fn violates(&self, invariant: &'static str, message: String) -> InvariantFailure {
+        InvariantFailure {
+            invariant,
+            violation: Violation::built_in(message).about([self.id]).at_nodes([self.node]),
+        }
     }
 }

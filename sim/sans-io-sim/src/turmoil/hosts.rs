@@ -29,7 +29,7 @@ pub(super) enum TaskOutput {
 }
 
 /// The state that the tasks of all hosts can reach during a step.
-struct StepState {
+struct SharedTaskState {
     processes: Rc<[Rc<HostProcess>]>,
     outputs: Vec<(Option<Node>, TaskOutput)>,
     /// The hosts that have crashed in a file call.
@@ -38,11 +38,11 @@ struct StepState {
 
 thread_local! {
     /// `Some` only during a step, so that the outputs of destructors in a crash are discarded.
-    static STEP: RefCell<Option<StepState>> = const { RefCell::new(None) };
+    static STEP: RefCell<Option<SharedTaskState>> = const { RefCell::new(None) };
 }
 
 /// During a step, calls `action` with the node whose task is running. Every process has its own runtime.
-fn with_step<T>(action: impl FnOnce(&mut StepState, Option<Node>) -> T) -> Option<T> {
+fn with_step<T>(action: impl FnOnce(&mut SharedTaskState, Option<Node>) -> T) -> Option<T> {
     STEP.with_borrow_mut(|step| {
         let step = step.as_mut()?;
         let node_of = |id| step.processes.iter().position(|process| process.runtime.get() == Some(id));
@@ -197,7 +197,7 @@ impl<Q: 'static, A: 'static> TurmoilHosts<Q, A> {
     /// Runs all hosts for one tick. Returns their outputs, and the hosts that have crashed in a file call. An
     /// output has no node if turmoil itself failed.
     pub(super) fn step(&mut self) -> (Vec<(Option<Node>, TaskOutput)>, Vec<Node>) {
-        STEP.set(Some(StepState {
+        STEP.set(Some(SharedTaskState {
             processes: self.processes.clone(),
             outputs: Vec::new(),
             crashed: Vec::new(),
@@ -209,7 +209,7 @@ impl<Q: 'static, A: 'static> TurmoilHosts<Q, A> {
             Ok(Err(error)) => emit(TaskOutput::Error(error.to_string())),
             Err(message) => emit(TaskOutput::Panic(message)),
         }
-        let StepState { outputs, crashed, .. } = STEP.take().expect("steps are not nested");
+        let SharedTaskState { outputs, crashed, .. } = STEP.take().expect("steps are not nested");
         (outputs, crashed)
     }
 

@@ -8,8 +8,8 @@ use super::program::Program;
 use crate::fault::{Fault, FaultId, FaultPoint, InlineLabel, PointKind};
 use crate::host::Node;
 use crate::machine::{
-    BuiltInInvariant, CampaignSetup, Event, Finding, InvocationCause, MachineInvocation, RequestId, RunPlan,
-    StateFields, Violation, panic_location, without_values,
+    BuiltInInvariant, CampaignSetup, Event, InvariantFailure, InvocationCause, MachineInvocation, RequestId,
+    RunPlan, StateFields, Violation, panic_location, without_values,
 };
 use crate::time::{Duration, Instant};
 use crate::world::{Bytes, ExitReason, FaultPhase, System, World};
@@ -42,7 +42,7 @@ pub(super) struct TurmoilSystem<'a, Q: Clone + Debug + Send + Sync, A: Clone + D
     /// The number of calls that had changed each node's disk after the previous step.
     disk_changes: Vec<u64>,
     pub(super) invocations: Option<Vec<MachineInvocation>>,
-    pub(super) finding: Option<Finding>,
+    pub(super) finding: Option<InvariantFailure>,
 }
 
 impl<Q, A> System for TurmoilSystem<'_, Q, A>
@@ -224,7 +224,7 @@ where
                 Err(error) => {
                     return self.fail(
                         world,
-                        Finding {
+                        InvariantFailure {
                             invariant: LINKS_UNCHANGED,
                             violation: Violation::built_in(error.to_owned()),
                         },
@@ -308,11 +308,11 @@ where
             node.map_or("turmoil".to_owned(), |node| format!("node {node} ({})", self.fields[node.0][0].1));
         let violation =
             Violation { origin, ..Violation::built_in(format!("{source} {event}")).at_nodes(node) };
-        self.fail(world, Finding { invariant, violation });
+        self.fail(world, InvariantFailure { invariant, violation });
     }
 
     /// Ends the run with a violated invariant. Only the first violation is kept.
-    fn fail(&mut self, world: &mut World<Self>, finding: Finding) {
+    fn fail(&mut self, world: &mut World<Self>, finding: InvariantFailure) {
         self.finding.get_or_insert(finding);
         world.end_run();
     }

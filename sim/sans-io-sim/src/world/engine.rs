@@ -6,7 +6,7 @@ use super::nodes::NodeSlot;
 use super::peers::PeerNetwork;
 use super::streams::ClientStreams;
 use super::system::System;
-use super::triggers::{FiredFault, TriggerProbe};
+use super::triggers::{FaultPointReporter, FiredFault};
 use crate::fault::FaultId;
 use crate::host::Node;
 use crate::time::Instant;
@@ -19,7 +19,7 @@ pub struct World<S: System> {
     pub(super) nodes: Vec<NodeSlot<S::Event>>,
     pub(super) peers: PeerNetwork<S::Message>,
     pub(super) streams: ClientStreams,
-    pub(super) probe: TriggerProbe,
+    pub(super) probe: FaultPointReporter,
     pub(super) ending: Option<RunEnd>,
     /// The latest faults with `ScheduledFault::exclusive` set, and their start times. They end when the next
     /// fault with that flag starts.
@@ -48,7 +48,7 @@ impl<S: System> World<S> {
     /// If a fault names a node or a client that does not exist.
     pub fn new(config: SimConfig) -> Self {
         super::faults::validate(&config);
-        let probe = TriggerProbe::new(&config.faults, config.nodes.len(), config.keep_points);
+        let probe = FaultPointReporter::new(&config.faults, config.nodes.len(), config.keep_points);
         World {
             context: WorldContext::new(&config),
             nodes: (0..config.nodes.len()).map(|node| NodeSlot::new(&config, Node(node), &probe)).collect(),
@@ -114,7 +114,7 @@ impl<S: System> World<S> {
     }
 
     /// The handle through which the system under test reports events at which a fault can be injected.
-    pub fn probe(&self) -> &TriggerProbe {
+    pub fn probe(&self) -> &FaultPointReporter {
         &self.probe
     }
 

@@ -92,4 +92,4 @@ pub use external::DueEvent;
 pub use history::{HistoryEntry, HistoryEvent, StopReason, WorldHistory};
 pub use system::{ClientEvent, ExitReason, FaultPhase, ServerEvent, System};
 pub(crate) use triggers::FaultInjector;
-pub use triggers::TriggerProbe;
+pub use triggers::FaultPointReporter;

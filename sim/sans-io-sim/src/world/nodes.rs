@@ -5,7 +5,7 @@ use super::context::{ProcessId, WorldContext, WorldEvent};
 use super::engine::{RunEnd, World};
 use super::history::{HistoryEvent, StopReason};
 use super::system::{ExitReason, System};
-use super::triggers::TriggerProbe;
+use super::triggers::FaultPointReporter;
 use crate::disk::{CrashModel, DiskOperation, ObserverGuard};
 use crate::fault::{Fault, FaultId, FaultPoint, PointKind};
 use crate::host::{BootEpoch, Node, SimHost};
@@ -39,7 +39,7 @@ pub(super) struct NodeSlot<E> {
 }
 
 impl<E> NodeSlot<E> {
-    pub(super) fn new(config: &SimConfig, node: Node, probe: &TriggerProbe) -> Self {
+    pub(super) fn new(config: &SimConfig, node: Node, probe: &FaultPointReporter) -> Self {
         let own = &config.nodes[node.0];
         let host = SimHost::new(RngStream::new(config.seed, &own.name), own.wall_ms);
         let disk_observer = probe.watch_disk(node, &host.disk);

@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 /// A handle for reporting events at which a fault can be injected. Its clones share their state.
 #[derive(Clone, Debug)]
-pub struct TriggerProbe {
+pub struct FaultPointReporter {
     /// The shared trigger state. `None` if no fault waits for an injection point and none are recorded.
     state: Option<Rc<RefCell<FaultTriggers>>>,
 }
@@ -69,7 +69,7 @@ pub(super) struct FiredFault {
     pub(super) fault: Fault,
 }
 
-impl TriggerProbe {
+impl FaultPointReporter {
     pub(super) fn new(faults: &[ScheduledFault], nodes: usize, keep_points: bool) -> Self {
         let armed = faults.iter().enumerate().filter_map(|(index, scheduled)| match &scheduled.trigger {
             FaultTrigger::On(trigger) => {
@@ -88,7 +88,7 @@ impl TriggerProbe {
             online: None,
         };
         let is_needed = keep_points || !triggers.armed.is_empty();
-        TriggerProbe { state: is_needed.then(|| Rc::new(RefCell::new(triggers))) }
+        FaultPointReporter { state: is_needed.then(|| Rc::new(RefCell::new(triggers))) }
     }
 
     /// Whether reporting an injection point can have an effect. If not, a caller need not build its label.

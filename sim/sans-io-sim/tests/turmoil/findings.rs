@@ -86,8 +86,8 @@ fn the_wall_clock_is_simulated() {
 
 #[test]
 fn a_client_can_choose_its_requests_from_earlier_answers() {
-    struct Follower(u64);
-    impl Client<TestProgram> for Follower {
+    struct AnswerChainingClient(u64);
+    impl Client<TestProgram> for AnswerChainingClient {
         fn next_request(&mut self, _: &mut Rng, _: usize) -> (Node, u64) {
             (SERVER, self.0)
         }
@@ -95,7 +95,7 @@ fn a_client_can_choose_its_requests_from_earlier_answers() {
             self.0 = *answer.unwrap();
         }
     }
-    let campaign = Campaign::with_clients(|_| Follower(0)).turmoil(|sim: &mut TestProgram| {
+    let campaign = Campaign::with_clients(|_| AnswerChainingClient(0)).turmoil(|sim: &mut TestProgram| {
         sim.host("server", idle);
         for name in ["left", "right"] {
             sim.client(name, async |request| {

@@ -1,7 +1,7 @@
 //! Administers the bridges as an operator and the runtime's admin server do: changes their settings, polls
 //! the members, and resends or discards dead letters.
 
-use crate::context::{CoreClock as _, SimContext};
+use crate::context::{BrokerTimeScheduler as _, SimContext};
 use crate::history::{BridgeEvent, DeadLetterAction, EventKind, MessageId};
 use crate::node::Process;
 use crate::scenario::BridgeCommand;
@@ -9,7 +9,7 @@ use crate::system::{BrokerSystem, running_nodes};
 use broker_core::Broker;
 use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::admin::{self, AdminCommand, AdminOutcome, RequestId};
-use broker_core::internal::bridge::{self, BridgeEntry, BridgeState, DeadLetter};
+use broker_core::internal::bridge::{self, BridgeState, ConfiguredBridge, DeadLetter};
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Node;
 use sans_io_sim::fault::FaultId;
@@ -30,12 +30,12 @@ pub(super) struct BridgeOperator {
     /// The number of times that the settings have changed.
     version: usize,
     /// The work at each running node, by its index.
-    work: BTreeMap<usize, NodeWork>,
+    work: BTreeMap<usize, DeadLetterWork>,
 }
 
 /// A node does this work after its next event, and therefore not while it is paused.
 #[derive(Default)]
-struct NodeWork {
+struct DeadLetterWork {
     poll_at: Instant,
     /// The actions to apply to the dead letters in the shards that the node leads.
     actions: Vec<DeadLetterAction>,
@@ -62,7 +62,7 @@ impl BrokerSystem<'_> {
             if operator.knows_packet_limit {
                 config.packet_bytes_max = sites.nodes[bridge.to][0].limits.packet_bytes_max;
             }
-            entries.push(BridgeEntry { key: first_key + entries.len(), config, may_differ: false });
+            entries.push(ConfiguredBridge { key: first_key + entries.len(), config, may_differ: false });
         }
         if let Some(mut port) = self.bridge_port(node) {
             port.reconfigure(entries);
@@ -164,7 +164,7 @@ impl BrokerSystem<'_> {
     }
 }
 
-impl NodeWork {
+impl DeadLetterWork {
     /// Submits the commands that are due, and returns whether there were any. As in `quorate bridges resend`,
     /// a dead letter is deleted only after its message is queued.
     fn handle_dead_letters(

@@ -1,11 +1,11 @@
 //! Bridges and alerts while the members of a cluster fail and change.
 
-use super::{CentralBroker, MockWebhook, runner};
+use super::{BridgeRemoteBroker, MockWebhook, runner};
 use std::collections::BTreeMap;
 use tests::installed::has_loopback_network;
 use tests::{Cluster, Process, Workdir, await_ready, eventually, free_hosts};
 
-fn table(central: &CentralBroker, filter: &str) -> String {
+fn table(central: &BridgeRemoteBroker, filter: &str) -> String {
     format!("[[bridge]]\nname = 'central'\naddress = '{}'\nout = ['{filter}']\n", central.address)
 }
 
@@ -19,7 +19,7 @@ fn configure(dir: &Workdir, tables: &[&str]) -> Cluster {
 #[test]
 fn definitions_reach_all_members_also_one_that_starts_later() {
     let (dir, webhook) = (Workdir::new(), MockWebhook::start());
-    let central = CentralBroker::start(&dir, "");
+    let central = BridgeRemoteBroker::start(&dir, "");
     let bridge = format!("bridges set central --address {} --out lab/# --config 1.toml", central.address);
     let destination = format!("alerts destinations set chat --webhook {} --config 1.toml", webhook.url);
     let mut cluster = configure(&dir, &[""; 3]);
@@ -44,7 +44,7 @@ fn definitions_reach_all_members_also_one_that_starts_later() {
 #[test]
 fn members_with_different_files_lose_no_message_and_no_alert() {
     let (dir, webhook) = (Workdir::new(), MockWebhook::start());
-    let central = CentralBroker::start(&dir, "");
+    let central = BridgeRemoteBroker::start(&dir, "");
     let (wide, hook) = (table(&central, "lab/#"), format!("[alerts]\nwebhook = '{}'\n", webhook.url));
     let narrow = table(&central, "lab/b");
     let mut cluster = configure(&dir, &["", &wide, &hook]);
@@ -68,7 +68,7 @@ fn members_with_different_files_lose_no_message_and_no_alert() {
 #[test]
 fn a_member_without_a_replica_runs_the_bridge_of_its_file() {
     let dir = Workdir::new();
-    let central = CentralBroker::start(&dir, "");
+    let central = BridgeRemoteBroker::start(&dir, "");
     let _cluster = Cluster::builder(2).dir(&dir).shards(2).cluster_options("replicas = 1").start();
     // With one replica, only one node holds the shard of the bridge's session. Try the bridge on each node.
     for node in [1, 2] {
@@ -99,7 +99,7 @@ fn replace_all_founders(uses_files: bool) {
     let (dir, webhook) = (Workdir::new(), MockWebhook::start());
     dir.set_password("north", "SECRET");
     dir.write("input", "SECRET");
-    let central = CentralBroker::start(&dir, "password_file = 'passwords'\nallow_anonymous = true");
+    let central = BridgeRemoteBroker::start(&dir, "password_file = 'passwords'\nallow_anonymous = true");
     let login = format!("user = 'north'\npassword_file = '{}'", dir.path("input").display());
     let tables = format!("{}{login}\n[alerts]\nwebhook = '{}'\n", table(&central, "lab/#"), webhook.url);
     let hosts = free_hosts::<6>();

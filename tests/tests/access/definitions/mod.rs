@@ -36,17 +36,17 @@ impl MockWebhook {
 }
 
 /// A node as the remote broker, with a durable subscriber to `lab/#`. Its further options are `more`.
-struct CentralBroker {
+struct BridgeRemoteBroker {
     _node: Process,
     address: SocketAddr,
 }
 
-impl CentralBroker {
+impl BridgeRemoteBroker {
     fn start(dir: &Workdir, more: &str) -> Self {
         dir.write("0.toml", format!("listen = ['127.0.0.1:0']\ndata = 'data-0'\n{more}"));
         let (_node, address) = dir.serve_node(0);
         Client::connect(address, v3("database").durable()).subscribe("lab/#");
-        CentralBroker { _node, address }
+        BridgeRemoteBroker { _node, address }
     }
 
     /// Waits for `payload` on `lab/a`. Earlier messages may be repeated before it.

@@ -1,6 +1,6 @@
 //! Tests the commands for bridges and alert destinations, and their reload from the file, on a single node.
 
-use super::{CentralBroker, MockWebhook, runner};
+use super::{BridgeRemoteBroker, MockWebhook, runner};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use tests::{Workdir, free_address};
@@ -16,7 +16,7 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
     dir.succeed("certs certs central,127.0.0.1 north");
     dir.set_password("north", "SECRET");
     dir.write("input", "SECRET");
-    let central = CentralBroker::start(
+    let central = BridgeRemoteBroker::start(
         &dir,
         &format!(
             "password_file = 'passwords'\nallow_anonymous = true\n[tls]\nlisten = ['{tls}']\n\
@@ -92,7 +92,7 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
 #[test]
 fn tables_reload_and_move_into_the_settings() {
     let (dir, webhook) = (Workdir::new(), MockWebhook::start());
-    let central = CentralBroker::start(&dir, "");
+    let central = BridgeRemoteBroker::start(&dir, "");
     let table = |address| format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['lab/#']\n");
     let (offline, online) = (table(free_address()), table(central.address));
     let hook = format!("[alerts]\nwebhook = '{}'\n", webhook.url);

@@ -7,7 +7,7 @@
 
 use crate::api::Durability;
 use crate::architecture::centralized::{CentralizedNode, SHARD};
-use crate::architecture::effects::{OnCommit, SubscribeTarget};
+use crate::architecture::effects::{CommitAction, SubscribeTarget};
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -53,7 +53,8 @@ impl CentralizedNode {
                 });
                 gateway.add_uncommitted(receipt.conn());
                 self.pending_subscribes += 1;
-                let on_commit = OnCommit::Subscribe { receipt, subscription_id, filters: filters.collect() };
+                let on_commit =
+                    CommitAction::Subscribe { receipt, subscription_id, filters: filters.collect() };
                 self.propose(gateway, op, on_commit, true);
             }
             intent => self.on_intent(intent, gateway),
@@ -74,7 +75,7 @@ impl CentralizedNode {
         &self,
     ) -> impl Iterator<Item = (usize, &PublishOp)> {
         self.group.pending().take(DEFERRED_MAX).enumerate().filter_map(|(place, proposal)| match proposal {
-            (Some(Op::Publish(publish)), OnCommit::Silent) => Some((place, publish)),
+            (Some(Op::Publish(publish)), CommitAction::Silent) => Some((place, publish)),
             _ => None,
         })
     }
@@ -90,7 +91,7 @@ impl CentralizedNode {
             {
                 return false;
             }
-            self.group.replace_on_commit(place, OnCommit::Silent);
+            self.group.replace_on_commit(place, CommitAction::Silent);
             self.last_deferred = self.group.proposed();
             gateway.remove_uncommitted(conn);
         }
@@ -106,7 +107,7 @@ impl CentralizedNode {
         }
         let last = self.deferred_publishes().filter(|(_, publish)| publish.session == session).last();
         if let Some((place, _)) = last {
-            self.group.replace_on_commit(place, OnCommit::Publish { conn, receipt: None });
+            self.group.replace_on_commit(place, CommitAction::Publish { conn, receipt: None });
             gateway.add_uncommitted(conn);
             self.group.request_sync();
         }

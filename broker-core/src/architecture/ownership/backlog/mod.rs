@@ -5,7 +5,7 @@ mod transfer;
 use super::OwnershipNode;
 use super::replica::ShardReplica;
 use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
-use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::expiry_search::ExpiredMessageSweep;
 use crate::architecture::segment_files::{SegmentFiles, SegmentStore, SegmentUsage};
 use crate::base::backlog_policy::BacklogHeadroom;
 use crate::base::ids::ShardId;
@@ -21,7 +21,7 @@ use transfer::SegmentTransfers;
 pub(super) struct BacklogStorage {
     pub(super) files: SegmentFiles,
     transfers: SegmentTransfers,
-    expiry_search: ExpirySearch,
+    expiry_search: ExpiredMessageSweep,
     gauge: BacklogGauge,
 }
 

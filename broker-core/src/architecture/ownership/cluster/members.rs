@@ -20,7 +20,7 @@ use crate::base::time::Instant;
 use crate::event::Event;
 use crate::extension::PlacementPolicy;
 use crate::gateway::LoopTurn;
-use crate::membership::{ClusterMetadata, META, MemberChange, Refusal};
+use crate::membership::{ClusterMetadata, META, MemberChange, MemberChangeError};
 use crate::raft::{FormatValidator, GroupSetup, RaftGroup};
 use crate::replication::replica::PersistentReplica as StoredReplica;
 use std::collections::BTreeMap;
@@ -119,7 +119,12 @@ impl OwnershipNode {
     }
 
     /// Reports the result of a membership change to the driver.
-    pub(crate) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, turn: &mut LoopTurn) {
+    pub(crate) fn on_changed(
+        &mut self,
+        request: u64,
+        result: Result<u64, MemberChangeError>,
+        turn: &mut LoopTurn,
+    ) {
         if self.changes.remove(&request).is_some() {
             turn.output(Output::MembersChanged { request, result });
         }

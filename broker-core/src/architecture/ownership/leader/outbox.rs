@@ -1,14 +1,14 @@
 //! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
 
 use super::drain::DrainProgress;
-use super::pending_answers::ResponseCondition;
+use super::pending_answers::OutboxWatermark;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::RaftGroup;
-use crate::shard::{CrossShardOp, Op, Producer, SequenceStamp, ShardEntry, ShardState};
+use crate::shard::{CrossShardOp, Op, RequestSender, SequenceStamp, ShardEntry, ShardState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
@@ -41,7 +41,7 @@ pub(super) struct OutboxStreams {
 
 impl OutboxStreams {
     /// Whether `shard` has applied the outbox up to `upto`.
-    pub(super) fn is_confirmed(&self, (shard, upto): ResponseCondition, state: &ShardState) -> bool {
+    pub(super) fn is_confirmed(&self, (shard, upto): OutboxWatermark, state: &ShardState) -> bool {
         let is_acknowledged = self.confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
         // An outbox entry is removed once its confirmation is committed, so an entry that is no longer
         // in the outbox also counts as confirmed.
@@ -53,7 +53,7 @@ impl OutboxStreams {
     }
 
     /// Records that an answer waits for `conditions`, so their shards must not defer the sync.
-    pub(super) fn note_awaited(&mut self, conditions: &[ResponseCondition]) {
+    pub(super) fn note_awaited(&mut self, conditions: &[OutboxWatermark]) {
         for &(shard, upto) in conditions {
             let awaited = self.awaited.entry(shard).or_default();
             *awaited = upto.max(*awaited);
@@ -107,7 +107,7 @@ impl OutboxStreams {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, cx: &mut LeaderContext<'_>) {
         // Confirm only applied operations: the sender then discards them, and a proposal may never commit.
-        let upto = cx.state.last_sequence(Producer::Shard(from));
+        let upto = cx.state.last_sequence(RequestSender::Shard(from));
         let Some(senders) = self.forwarders.get_mut(&from) else { return };
         for (to, _) in &*senders {
             cx.out.push(OutgoingFrame {
@@ -160,9 +160,9 @@ impl ShardLeader {
             .extract_if(.., |(node, _)| *node == sender)
             .map(|(_, sent)| sent)
             .fold(sequence, u64::max);
-        senders.retain(|(_, sent)| *sent > cx.state.last_sequence(Producer::Shard(from)));
+        senders.retain(|(_, sent)| *sent > cx.state.last_sequence(RequestSender::Shard(from)));
         senders.push((sender, sent));
-        let producer = Producer::Shard(from);
+        let producer = RequestSender::Shard(from);
         if cx.state.last_sequence(producer) >= sequence {
             self.outboxes.confirm(from, cx);
             return;
@@ -189,7 +189,7 @@ impl ShardLeader {
         }
         let is_met = |condition| self.outboxes.is_confirmed(condition, cx.state);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
-            if let Some(kept) = cx.state.cached_response(Producer::Gateway(gateway), sequence) {
+            if let Some(kept) = cx.state.cached_response(RequestSender::Gateway(gateway), sequence) {
                 marker!(HeldAnswerReleased);
                 let verdict = kept.verdict.clone();
                 self.push_answer(gateway, sequence, verdict, cx);

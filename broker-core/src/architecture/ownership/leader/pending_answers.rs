@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// A condition for sending an answer: the given shard must have confirmed this shard's outbox up to
 /// the given sequence number.
-pub(super) type ResponseCondition = (ShardId, u64);
+pub(super) type OutboxWatermark = (ShardId, u64);
 
 /// A gateway, and the sequence number of its request.
 pub(super) type GatewayRequestId = (GatewayId, u64);
@@ -21,7 +21,7 @@ pub(super) struct DelayedResponses {
     /// The delayed answers, grouped by the shard whose confirmation they await. The inner key is
     /// the awaited outbox sequence number and the request. The value lists the remaining
     /// conditions.
-    by_shard: BTreeMap<ShardId, BTreeMap<(u64, GatewayRequestId), Vec<ResponseCondition>>>,
+    by_shard: BTreeMap<ShardId, BTreeMap<(u64, GatewayRequestId), Vec<OutboxWatermark>>>,
 }
 
 impl DelayedResponses {
@@ -30,8 +30,8 @@ impl DelayedResponses {
     pub(super) fn hold(
         &mut self,
         request: GatewayRequestId,
-        mut conditions: Vec<ResponseCondition>,
-        is_met: &impl Fn(ResponseCondition) -> bool,
+        mut conditions: Vec<OutboxWatermark>,
+        is_met: &impl Fn(OutboxWatermark) -> bool,
     ) -> bool {
         while let Some((shard, upto)) = conditions.pop() {
             if !is_met((shard, upto)) {
@@ -52,7 +52,7 @@ impl DelayedResponses {
     pub(super) fn release(
         &mut self,
         shard: ShardId,
-        is_met: &impl Fn(ResponseCondition) -> bool,
+        is_met: &impl Fn(OutboxWatermark) -> bool,
     ) -> Vec<GatewayRequestId> {
         let mut released = Vec::new();
         while let Some(first) = self.by_shard.get_mut(&shard).and_then(BTreeMap::first_entry)
@@ -69,7 +69,7 @@ impl DelayedResponses {
 
 #[cfg(test)]
 mod tests {
-    use super::{DelayedResponses, GatewayId, ResponseCondition, ShardId};
+    use super::{DelayedResponses, GatewayId, OutboxWatermark, ShardId};
     use std::cell::Cell;
 
     const SHARDS: u16 = 15;
@@ -79,7 +79,7 @@ mod tests {
     fn checks_for_burst(count: u64, order: &[u16]) -> u64 {
         let confirmed = vec![Cell::new(0); SHARDS.into()];
         let checks = Cell::new(0);
-        let is_met = |(shard, upto): ResponseCondition| {
+        let is_met = |(shard, upto): OutboxWatermark| {
             checks.set(checks.get() + 1);
             confirmed[usize::from(shard.0)].get() >= upto
         };

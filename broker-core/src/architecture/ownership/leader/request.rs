@@ -18,7 +18,8 @@ use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
 use crate::shard::{
-    ApplyResult, FencingToken, GatewayId, Op, Producer, SequenceStamp, ShardEntry, ShardState, SideEffect,
+    ApplyResult, FencingToken, GatewayId, Op, RequestSender, SequenceStamp, ShardEntry, ShardState,
+    SideEffect,
 };
 
 /// The content of a [`Frame::Request`].
@@ -42,13 +43,13 @@ impl ShardLeader {
         let GatewayRequest { from, sequence, answered, wall, op } = request;
         self.last_seen.insert(from, clock.now);
         // The shard applies a gateway's requests in order, so none can succeed behind a refused one.
-        if self.refused.is_before(from, sequence, state.last_sequence(Producer::Gateway(from))) {
+        if self.refused.is_before(from, sequence, state.last_sequence(RequestSender::Gateway(from))) {
             return;
         }
         if self.pending.is_redundant(from, sequence) {
             return self.refused.forget(from, sequence);
         }
-        let stamp = SequenceStamp { producer: Producer::Gateway(from), sequence, answered };
+        let stamp = SequenceStamp { producer: RequestSender::Gateway(from), sequence, answered };
         // The request's times are on the gateway's clock, but every replica must read them as shard time.
         let op = match op {
             Op::Publish(mut publish) => {
@@ -157,7 +158,7 @@ impl ShardLeader {
             self.dispatch_effect(effect, cx);
         }
         match entry.stamp {
-            Some(SequenceStamp { producer: Producer::Gateway(from), sequence, .. }) => {
+            Some(SequenceStamp { producer: RequestSender::Gateway(from), sequence, .. }) => {
                 self.pending.on_applied(from);
                 match entry.op.publish().and_then(|_| self.congested_clean_queue(effects, cx.state)) {
                     Some(clean_queue) => self
@@ -168,7 +169,9 @@ impl ShardLeader {
                     None => self.answer(from, sequence, verdict, cx),
                 }
             }
-            Some(SequenceStamp { producer: Producer::Shard(from), .. }) => self.outboxes.confirm(from, cx),
+            Some(SequenceStamp { producer: RequestSender::Shard(from), .. }) => {
+                self.outboxes.confirm(from, cx)
+            }
             None => {}
         }
         self.push_retained_qos0(&entry.op, effects, cx);
@@ -232,7 +235,7 @@ impl ShardLeader {
         // publish after it could miss the subscriber.
         let awaits = cx
             .state
-            .cached_response(Producer::Gateway(gateway), sequence)
+            .cached_response(RequestSender::Gateway(gateway), sequence)
             .map_or(&[][..], |kept| &kept.awaits);
         self.outboxes.note_awaited(awaits);
         let is_met = |condition| self.outboxes.is_confirmed(condition, cx.state);

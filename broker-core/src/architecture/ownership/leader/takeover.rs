@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use crate::base::time::WallTime;
     use crate::shard::tests::attach_as;
-    use crate::shard::{GatewayId, Op, Producer, SequenceStamp, ShardEntry, ShardState};
+    use crate::shard::{GatewayId, Op, RequestSender, SequenceStamp, ShardEntry, ShardState};
 
     const CLIENT_ID: &str = "sensor 1";
     const HOLDER: NodeId = NodeId(1);
@@ -152,7 +152,7 @@ mod tests {
     fn attach(state: &mut ShardState, sequence: u64) -> FencingToken {
         let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("an attach") };
         let gateway = GatewayId { node: HOLDER, boot_epoch: 1, generation: 1 };
-        let stamp = SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
+        let stamp = SequenceStamp { producer: RequestSender::Gateway(gateway), sequence, answered: 1 };
         state.apply(
             &ShardEntry { at: WallTime::default(), stamp: Some(stamp), op: Op::Attach(attach) },
             &mut Vec::new(),

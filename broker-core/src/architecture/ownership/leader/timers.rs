@@ -13,7 +13,7 @@ use crate::raft::RaftGroup;
 use crate::replication::node_log::{DEFERRAL_MIN, NodeLog};
 use crate::shard::deadlines::{ALIVE_INTERVAL, TOMBSTONE_TTL};
 use crate::shard::late_wills::WillOp;
-use crate::shard::{FencingToken, GatewayId, Op, Producer, ShardEntry, ShardState};
+use crate::shard::{FencingToken, GatewayId, Op, RequestSender, ShardEntry, ShardState};
 
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
 const LEASE: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ impl ShardLeader {
     ) {
         // `applied` is 0 if the shard has dropped this gateway's state, or if the first request is still on
         // its way. The gateway can tell which, and resends the requests after `last`.
-        let applied = cx.state.last_sequence(Producer::Gateway(gateway));
+        let applied = cx.state.last_sequence(RequestSender::Gateway(gateway));
         let is_bulk = group.uncommitted_bytes() > threshold!(CheapResendBytes, CHEAP_RESEND_BYTES_MAX);
         let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
         self.last_seen.insert(gateway, cx.clock.now);

@@ -13,12 +13,15 @@ use crate::base::ids::{LogIndex, NodeId, QueuePos, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::PushedItem;
 use crate::membership::identity::ClusterId;
-use crate::membership::{FeatureLevels, IdentityMismatch, MemberChange, PeerHello, Refusal, ShardMap};
+use crate::membership::{
+    FeatureLevels, IdentityMismatch, MemberChange, MemberChangeError, PeerHello, ShardMap,
+};
 use crate::message::Message;
 use crate::raft;
 use crate::replication::configuration::RaftConfig;
 use crate::shard::{
-    ApplyResult, CrossShardOp, FencingToken, GatewayId, Op, Owner, OwnerClaim, ShardSet, UnloggedPublishId,
+    ApplyResult, CrossShardOp, FencingToken, GatewayId, Op, OwnerClaim, SessionOwner, ShardSet,
+    UnloggedPublishId,
 };
 use crate::topic::TopicFilter;
 use crate::wal::message_files::SegmentId;
@@ -178,7 +181,7 @@ pub(crate) enum Frame {
     /// refusing it.
     Changed {
         request: u64,
-        result: Result<u64, Refusal>,
+        result: Result<u64, MemberChangeError>,
     },
     /// Reports to the meta group's leader that the committed configuration of `group` matches the
     /// assignment of `epoch`.
@@ -233,7 +236,7 @@ pub(crate) enum Frame {
     UserSessionResponse {
         shard: ShardId,
         client_id: ByteString,
-        user: Owner,
+        user: SessionOwner,
         last: Option<FencingToken>,
     },
     /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
@@ -254,7 +257,7 @@ pub(crate) enum Frame {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
-        provided: Option<AckCondition>,
+        provided: Option<LeaderTermCondition>,
     },
     /// QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway. They
     /// bypass both the Raft log and the shard's queue for that gateway.
@@ -460,7 +463,7 @@ pub(crate) struct UnloggedMessage {
 /// A condition on the publish results in a `UnloggedAnswer` frame: they are valid only if the receiver
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AckCondition {
+pub(crate) struct LeaderTermCondition {
     pub(crate) term: Term,
     /// Whether the publish results are valid only if the receiver also has a replica of the shard
     /// that has not seen a term later than `term`.
@@ -583,7 +586,12 @@ impl Frame {
             | Frame::DelegationDeclined { .. }
             | Frame::CoalescedHeartbeat { .. } => FeatureLevel::SECOND,
             Frame::Changed {
-                result: Err(Refusal::ReplicaCount(_) | Refusal::FixedAddresses | Refusal::AddressTaken(_)),
+                result:
+                    Err(
+                        MemberChangeError::ReplicaCount(_)
+                        | MemberChangeError::FixedAddresses
+                        | MemberChangeError::AddressTaken(_),
+                    ),
                 ..
             }
             | Frame::Identity(_)

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LinkFrame {
     /// The next part of an encoded frame.
-    Chunk { lane: Lane, is_last: bool, bytes: Bytes },
+    Chunk { lane: LinkLane, is_last: bool, bytes: Bytes },
     /// Asks for an `Ack` with this offset of the sender's window.
     AckRequest(u64),
     /// All frames before the `AckRequest` with this offset have arrived.
@@ -25,7 +25,7 @@ pub(crate) enum LinkFrame {
 /// The protocol relies on no order between lanes, because their frames can take different links: two shards
 /// may have different leaders, and a gateway need not be on the node of the leader or of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Lane {
+pub(crate) enum LinkLane {
     /// The appends and snapshots of a Raft group.
     Log(ShardId),
     /// The requests of gateways and other shards.
@@ -36,13 +36,13 @@ pub(crate) enum Lane {
     Files,
 }
 
-impl Lane {
+impl LinkLane {
     pub(crate) fn is_valid(self, placement: ShardMap) -> bool {
         match self {
-            Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
+            LinkLane::Log(group) | LinkLane::ToLeader(group) | LinkLane::FromLeader(group) => {
                 group.0 < placement.shards() || group == META
             }
-            Lane::Files => true,
+            LinkLane::Files => true,
         }
     }
 }

@@ -22,7 +22,8 @@ use crate::gateway::connect::session_takeover::AttachResult;
 use crate::gateway::inbound::ResponseCodes;
 use crate::replication::{CommitProof, Receipt};
 use crate::shard::{
-    ApplyResult, AttachOp, AttachPrecondition, FencingToken, OldConnection, Op, Owner, OwnerClaim, ShardSet,
+    ApplyResult, AttachOp, AttachPrecondition, FencingToken, Op, OwnerClaim, SessionOwner, ShardSet,
+    TakeoverDeliveryState,
 };
 use bytestring::ByteString;
 
@@ -52,7 +53,7 @@ impl ShardClient {
         let probe = AttachOp {
             client_id: attach.client_id.clone(),
             will: None,
-            old: OldConnection::Unknown,
+            old: TakeoverDeliveryState::Unknown,
             expected: NEVER,
             ..*attach
         };
@@ -136,7 +137,7 @@ impl ShardClient {
     pub(crate) fn on_session_response(
         &mut self,
         client_id: &ByteString,
-        user: &Owner,
+        user: &SessionOwner,
         last: Option<FencingToken>,
         gateway: &mut Gateway,
     ) {

@@ -3,9 +3,9 @@
 //! out to its clients.
 
 use super::ShardClient;
-use super::multi_shard_ack::AckPartKind;
+use super::multi_shard_ack::ShardRequestKind;
 use super::stream::deferred::DeferredSubscription;
-use super::stream::{RequestContext, RequestStream, RetainedTarget};
+use super::stream::{RequestContext, RequestStream, RetainedRecipient};
 use crate::architecture::ownership::peer::frame::{CleanQueueItem, Frame, Frames, OutgoingFrame};
 use crate::base::ids::{ConnId, QueuePos, ShardId};
 use crate::base::time::Instant;
@@ -38,10 +38,12 @@ impl ShardClient {
             let tag = self.next_tag;
             if retained {
                 let SubscriptionOptions { qos, no_local, .. } = options;
-                self.stream(shard).tags.insert(tag, RetainedTarget { conn, qos, no_local, subscription_id });
+                self.stream(shard)
+                    .tags
+                    .insert(tag, RetainedRecipient { conn, qos, no_local, subscription_id });
             }
             let op = Op::SubscribeClean { filter: filter.clone(), retained, tag };
-            let part = AckPartKind::CleanSubscribe { filter: filter.clone(), tag };
+            let part = ShardRequestKind::CleanSubscribe { filter: filter.clone(), tag };
             self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
             if !new {
                 // The client already has this subscription. The shard reference-counts filters, so
@@ -76,7 +78,7 @@ impl ShardClient {
             self.request(
                 shard,
                 op,
-                RequestContext::Part { multi_ack, part: AckPartKind::CleanPosition },
+                RequestContext::Part { multi_ack, part: ShardRequestKind::CleanPosition },
                 now,
             );
         }
@@ -151,7 +153,7 @@ impl ShardClient {
             let conn = self.stream(shard).tags.get(&tag).map(|subscriber| subscriber.conn);
             let retained = conn.is_some_and(|conn| self.clients.contains_key(&conn));
             let op = Op::SubscribeClean { filter: filter.clone(), retained, tag };
-            let part = AckPartKind::CleanSubscribe { filter: filter.clone(), tag };
+            let part = ShardRequestKind::CleanSubscribe { filter: filter.clone(), tag };
             self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
             // The shard reference-counts filters and has counted the first attempt, so undo the second.
             self.request(shard, Op::UnsubscribeClean { filter }, RequestContext::Silent, now);
@@ -183,7 +185,7 @@ impl ShardClient {
             match item.tag {
                 None => drop(gateway.deliver_from_shard(shard, DeliveryPath::Queued, &message, true)),
                 Some(tag) => {
-                    if let Some(RetainedTarget { conn, qos, no_local, subscription_id }) =
+                    if let Some(RetainedRecipient { conn, qos, no_local, subscription_id }) =
                         self.stream(shard).tags.get(&tag).copied()
                         && !(no_local && gateway.conns.is_publisher_of(conn, &message))
                     {

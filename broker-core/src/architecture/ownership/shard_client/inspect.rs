@@ -1,8 +1,8 @@
 //! Lists the outstanding work of the shard client, for the simulator's state monitor.
 
 use super::ShardClient;
-use super::multi_shard_ack::AckPartKind;
-use super::stream::{RequestContext, RequestStream, RetainedTarget};
+use super::multi_shard_ack::ShardRequestKind;
+use super::stream::{RequestContext, RequestStream, RetainedRecipient};
 use crate::architecture::inspect::StreamView;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{QueuePos, ShardId, Term};
@@ -31,7 +31,7 @@ impl RequestStream {
             return Ok(());
         }
         let unanswered = self.requests.on_commits().filter_map(|on_commit| match on_commit {
-            RequestContext::Part { part: AckPartKind::CleanSubscribe { tag, .. }, .. } => Some(*tag),
+            RequestContext::Part { part: ShardRequestKind::CleanSubscribe { tag, .. }, .. } => Some(*tag),
             _ => None,
         });
         let unanswered = unanswered.chain(self.deferred.iter().map(|subscription| subscription.tag));
@@ -39,7 +39,7 @@ impl RequestStream {
             .chain(self.tags_end.iter().map(|(_, tag)| *tag))
             .chain(self.cursors.keys().copied())
             .collect_btree();
-        self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, RetainedTarget { conn, .. })| {
+        self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, RetainedRecipient { conn, .. })| {
             Err(format!(
                 "keeps the retained-message tag of an answered subscription; it belongs to connection {conn} in \
                  shard {shard}"
@@ -133,15 +133,19 @@ impl ShardClient {
 
 #[cfg(test)]
 mod tests {
-    use super::{GatewayId, QueuePos, RequestStream, RetainedTarget, ShardId};
+    use super::{GatewayId, QueuePos, RequestStream, RetainedRecipient, ShardId};
     use crate::base::ids::ConnId;
     use crate::codec::packet::QoS;
 
     #[test]
     fn the_tag_of_an_answered_subscription_must_be_scheduled_for_removal() {
         let mut stream = RequestStream::new(GatewayId::default());
-        let tag =
-            RetainedTarget { conn: ConnId(1), qos: QoS::AtMostOnce, no_local: false, subscription_id: None };
+        let tag = RetainedRecipient {
+            conn: ConnId(1),
+            qos: QoS::AtMostOnce,
+            no_local: false,
+            subscription_id: None,
+        };
         stream.tags.insert(7, tag);
         assert!(stream.audit_tags(ShardId(0)).is_err());
         stream.tags_end.insert((QueuePos(3), 7));

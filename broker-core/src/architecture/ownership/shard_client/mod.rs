@@ -42,7 +42,7 @@ use client::{ClientState, PendingAttach};
 use multi_shard_ack::MultiShardAcks;
 use qos0::HeldQos0;
 use recorded_topics::RecordedTopics;
-use restored::PendingExchanges;
+use restored::RestoredQos2Flows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use stream::{RequestContext, RequestStream};
@@ -81,7 +81,7 @@ pub(super) struct ShardClient {
     /// close. An entry stays until the gateway confirms the close with a `Yielded` frame.
     yields: BlockedTakeovers,
     /// The open QoS 2 exchanges of restored sessions whose attach is about to be answered.
-    pub(super) exchanges: PendingExchanges,
+    pub(super) exchanges: RestoredQos2Flows,
     /// Whether this process's boot epoch (its restart counter) has been written to disk. The
     /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
@@ -114,7 +114,7 @@ impl ShardClient {
             deferring_qos0: ShardSet::default(),
             has_new_waiter: false,
             yields: BlockedTakeovers::default(),
-            exchanges: PendingExchanges::default(),
+            exchanges: RestoredQos2Flows::default(),
             is_boot_epoch_durable: false,
             admission: DiskSpaceAdmission::default(),
             admin_responses: Vec::new(),

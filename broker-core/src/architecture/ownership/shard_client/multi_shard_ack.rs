@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// The kind of a per-shard request whose answer contributes to a SUBACK, UNSUBACK or PUBCOMP.
 #[derive(Debug)]
-pub(super) enum AckPartKind {
+pub(super) enum ShardRequestKind {
     /// The release of a QoS 2 packet identifier after PUBREL.
     Release,
     /// A request to the session's shard for some filters of a SUBSCRIBE or UNSUBSCRIBE, given by
@@ -28,10 +28,10 @@ pub(super) enum AckPartKind {
     CleanPosition,
 }
 
-impl AckPartKind {
+impl ShardRequestKind {
     /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
     pub(super) fn is_clean_request(&self) -> bool {
-        matches!(self, AckPartKind::CleanSubscribe { .. } | AckPartKind::CleanPosition)
+        matches!(self, ShardRequestKind::CleanSubscribe { .. } | ShardRequestKind::CleanPosition)
     }
 }
 

@@ -3,11 +3,11 @@
 use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::{HeldPublish, RefusedPublish};
-use super::multi_shard_ack::{AckPartKind, MultiShardAck};
+use super::multi_shard_ack::{MultiShardAck, ShardRequestKind};
 use super::stream::{PublishContext, RequestContext};
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
-use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
+use crate::architecture::ownership::unlogged_publish::SentUnloggedPublish;
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -141,7 +141,7 @@ impl ShardClient {
         if skips_log {
             marker!(UnloggedPublishSent);
             client.path(shard).unlogged += 1;
-            self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
+            self.stream(shard).unlogged.push(SentUnloggedPublish { conn, ack_slot, publish, since: now });
         } else {
             client.path(shard).logged += 1;
             client.inbound.extend(publish.inbound.map(|id| (id, shard)));
@@ -321,7 +321,7 @@ impl ShardClient {
         // PUBCOMP waits for all shards, because the client may then reuse the identifier at any of them.
         let multi_ack = self.multi_acks.open(MultiShardAck::release(receipt, session, id, shards.len()));
         for shard in shards {
-            let on_commit = RequestContext::Part { multi_ack, part: AckPartKind::Release };
+            let on_commit = RequestContext::Part { multi_ack, part: ShardRequestKind::Release };
             self.request(shard, Op::Release { session, id }, on_commit, gateway.now());
         }
     }

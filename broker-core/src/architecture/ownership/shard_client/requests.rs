@@ -1,7 +1,7 @@
 //! The life of a request at the gateway: a client's intent is queued, sent to the shard's leader, resent
 //! after a leader change, and answered.
 
-use super::multi_shard_ack::AckPartKind;
+use super::multi_shard_ack::ShardRequestKind;
 use super::stream::RequestContext;
 use super::stream::deferred::DeferredSubscription;
 use super::{ShardClient, admission};
@@ -206,15 +206,18 @@ impl ShardClient {
                 let is_clean_request = part.is_clean_request();
                 match (part, verdict) {
                     (
-                        AckPartKind::CleanSubscribe { filter, tag },
+                        ShardRequestKind::CleanSubscribe { filter, tag },
                         ApplyResult::CleanBusy { tail, retained },
                     ) => {
                         let subscription = DeferredSubscription { multi_ack, filter, tag, retained };
                         self.defer_clean_subscription(shard, subscription, tail, gateway.now());
                     }
-                    (AckPartKind::CleanSubscribe { filter, tag }, ApplyResult::CursorOpened { from }) => {
+                    (
+                        ShardRequestKind::CleanSubscribe { filter, tag },
+                        ApplyResult::CursorOpened { from },
+                    ) => {
                         self.on_cursor_opened(shard, tag, filter.clone(), from, gateway);
-                        let part = AckPartKind::CleanSubscribe { filter, tag };
+                        let part = ShardRequestKind::CleanSubscribe { filter, tag };
                         self.on_part(
                             multi_ack,
                             part,

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 /// The exchanges that wait for the next answer from their sender and shard.
 #[derive(Debug, Default)]
-pub(crate) struct PendingExchanges(BTreeMap<(NodeId, ShardId), (FencingToken, Qos2Exchanges)>);
+pub(crate) struct RestoredQos2Flows(BTreeMap<(NodeId, ShardId), (FencingToken, Qos2Exchanges)>);
 
-impl PendingExchanges {
+impl RestoredQos2Flows {
     pub(crate) fn insert(&mut self, from: NodeId, session: FencingToken, exchanges: Qos2Exchanges) {
         self.0.insert((from, session.session_id.shard()), (session, exchanges));
     }
@@ -25,13 +25,13 @@ impl PendingExchanges {
 
 #[cfg(test)]
 mod tests {
-    use super::{FencingToken, NodeId, PendingExchanges, Qos2Exchanges, ShardId};
+    use super::{FencingToken, NodeId, Qos2Exchanges, RestoredQos2Flows, ShardId};
     use crate::base::ids::{SessionEpoch, SessionId};
 
     #[test]
     fn exchanges_outlast_the_frames_of_other_leaders_and_shards() {
         let session = |number| FencingToken { session_id: SessionId(number), epoch: SessionEpoch(1) };
-        let mut pending = PendingExchanges::default();
+        let mut pending = RestoredQos2Flows::default();
         pending.insert(NodeId(1), session(7), Qos2Exchanges::default());
         pending.insert(NodeId(2), session(8), Qos2Exchanges::default());
         let mut take = |from, shard| pending.take(NodeId(from), ShardId(shard)).map(|(session, _)| session);

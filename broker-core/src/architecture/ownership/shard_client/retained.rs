@@ -2,7 +2,7 @@
 //! answers to the gateway.
 
 use super::ShardClient;
-use super::stream::{RequestContext, RetainedTarget};
+use super::stream::{RequestContext, RetainedRecipient};
 use crate::base::ids::{ConnId, QueuePos, ShardId};
 use crate::base::time::Instant;
 use crate::gateway::Gateway;
@@ -23,7 +23,7 @@ impl ShardClient {
         gateway: &mut Gateway,
     ) {
         let stream = self.stream(shard);
-        let Some(&RetainedTarget { conn, qos, no_local, .. }) = stream.tags.get(&tag) else { return };
+        let Some(&RetainedRecipient { conn, qos, no_local, .. }) = stream.tags.get(&tag) else { return };
         stream.cursors.insert(tag, conn);
         stream.batch_ends.insert((end, tag), false);
         gateway.open_clean_cursor(conn, shard, CleanSessionCursor { tag, filter, options: (qos, no_local) });

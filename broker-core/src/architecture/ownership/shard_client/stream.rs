@@ -3,7 +3,7 @@
 pub(super) mod deferred;
 
 use super::ack_order::PublishSequence;
-use super::multi_shard_ack::AckPartKind;
+use super::multi_shard_ack::ShardRequestKind;
 use crate::architecture::ownership::unlogged_publish::UnloggedPublishes;
 use crate::base::ids::{ConnId, PacketId, QueuePos, ShardId};
 use crate::base::time::Instant;
@@ -36,7 +36,7 @@ pub(super) enum RequestContext {
     /// identifiers.
     Touch { conn: ConnId, session: FencingToken, shard: ShardId },
     /// One part of an acknowledgement that combines the answers of several shards.
-    Part { multi_ack: u64, part: AckPartKind },
+    Part { multi_ack: u64, part: ShardRequestKind },
     /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
     /// next message to the client waits until the report is committed.
     Progress { session: FencingToken, receipt: Receipt },
@@ -67,7 +67,7 @@ impl RequestContext {
 /// subscription. Stored in `RequestStream::tags` under a unique number, which the gateway sends
 /// with the subscription and the shard echoes on each retained message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RetainedTarget {
+pub(super) struct RetainedRecipient {
     pub(super) conn: ConnId,
     pub(super) qos: QoS,
     pub(super) no_local: bool,
@@ -109,7 +109,7 @@ pub(super) struct RequestStream {
     /// The subscriber of each clean-session subscription that requested retained messages, by the
     /// subscription's unique number (its tag). The shard marks the retained messages with the tag,
     /// so that the gateway delivers them to that subscriber only.
-    pub(super) tags: BTreeMap<u64, RetainedTarget>,
+    pub(super) tags: BTreeMap<u64, RetainedRecipient>,
     /// When to remove each entry of `tags`, as (the subscription's start position in the queue, key
     /// in `tags`). An entry is needed only for retained messages, which all precede that position
     /// unless the subscription is in `cursors`.

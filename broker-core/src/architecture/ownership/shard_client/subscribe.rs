@@ -2,7 +2,7 @@
 //! acknowledgement when all of them have answered.
 
 use super::ShardClient;
-use super::multi_shard_ack::{AckPartKind, MultiShardAck};
+use super::multi_shard_ack::{MultiShardAck, ShardRequestKind};
 use super::stream::RequestContext;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
@@ -80,8 +80,8 @@ impl ShardClient {
             let topic_shard = self.resubscription_shard(conn, &for_shard);
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             let (shard, part) = match topic_shard {
-                Some(shard) => (shard, AckPartKind::Resubscribe(places, Box::new(op.clone()))),
-                None => (session.session_id.shard(), AckPartKind::Shard(places)),
+                Some(shard) => (shard, ShardRequestKind::Resubscribe(places, Box::new(op.clone()))),
+                None => (session.session_id.shard(), ShardRequestKind::Shard(places)),
             };
             self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
         }
@@ -152,7 +152,7 @@ impl ShardClient {
         removed_filters.iter().for_each(|filter| self.begin_clean_unsubscribe(multi_ack, filter, now));
         if !for_shard.is_empty() {
             let op = Op::Unsubscribe { session, filters: for_shard };
-            let on_commit = RequestContext::Part { multi_ack, part: AckPartKind::Shard(places) };
+            let on_commit = RequestContext::Part { multi_ack, part: ShardRequestKind::Shard(places) };
             self.request(session.session_id.shard(), op, on_commit, now);
         }
         let committed = self.at_once();
@@ -166,7 +166,7 @@ impl ShardClient {
     pub(super) fn on_part(
         &mut self,
         number: u64,
-        part: AckPartKind,
+        part: ShardRequestKind,
         committed: CommitProof,
         verdict: ApplyResult,
         shard: ShardId,
@@ -175,7 +175,8 @@ impl ShardClient {
     ) {
         let Some(multi_ack) = self.multi_acks.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.
-            if let (AckPartKind::CleanSubscribe { tag, .. }, ApplyResult::Hearing { from }) = (part, verdict)
+            if let (ShardRequestKind::CleanSubscribe { tag, .. }, ApplyResult::Hearing { from }) =
+                (part, verdict)
             {
                 self.stream(shard).consume_clean_queue(shard, from, tag, out);
                 self.advance_clean_subscriptions(shard, gateway);
@@ -184,33 +185,34 @@ impl ShardClient {
         };
         let (conn, session) = (multi_ack.conn(), multi_ack.session());
         match (part, verdict) {
-            (AckPartKind::Release, ApplyResult::Released { known }) => multi_ack.released(known),
-            (AckPartKind::Resubscribe(places, op), ApplyResult::Fenced)
+            (ShardRequestKind::Release, ApplyResult::Released { known }) => multi_ack.released(known),
+            (ShardRequestKind::Resubscribe(places, op), ApplyResult::Fenced)
                 if self.clients.contains_key(&conn) =>
             {
                 self.clients.entry(conn).and_modify(|client| client.resumed_shards = ShardSet::default());
-                let on_commit = RequestContext::Part { multi_ack: number, part: AckPartKind::Shard(places) };
+                let on_commit =
+                    RequestContext::Part { multi_ack: number, part: ShardRequestKind::Shard(places) };
                 return self.request(session.session_id.shard(), *op, on_commit, gateway.now());
             }
             (
-                AckPartKind::Shard(places) | AckPartKind::Resubscribe(places, _),
+                ShardRequestKind::Shard(places) | ShardRequestKind::Resubscribe(places, _),
                 ApplyResult::Subscribed(answers),
             ) if places.len() == answers.len() => {
                 for (place, answer) in places.into_iter().zip(answers) {
                     multi_ack.settle(place, answer.map_or_else(|reason| reason, effects::granted));
                 }
             }
-            (AckPartKind::Shard(places), ApplyResult::Unsubscribed(existed))
+            (ShardRequestKind::Shard(places), ApplyResult::Unsubscribed(existed))
                 if places.len() == existed.len() =>
             {
                 for (place, existed) in places.into_iter().zip(existed) {
                     multi_ack.settle(place, effects::unsubscribed(existed));
                 }
             }
-            (AckPartKind::CleanSubscribe { filter, tag }, ApplyResult::Hearing { from }) => {
+            (ShardRequestKind::CleanSubscribe { filter, tag }, ApplyResult::Hearing { from }) => {
                 self.on_clean_subscribed(conn, shard, filter, (from, tag), gateway, out);
             }
-            (AckPartKind::CleanPosition, ApplyResult::Hearing { from }) => {
+            (ShardRequestKind::CleanPosition, ApplyResult::Hearing { from }) => {
                 marker!(UnsubscribeDraining);
                 *self.stream(shard).ending.entry((from, number)).or_default() += 1;
                 self.advance_clean_subscriptions(shard, gateway);

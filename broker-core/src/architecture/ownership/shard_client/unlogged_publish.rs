@@ -7,7 +7,7 @@ use super::ack_order::PublishSequence;
 use super::client::HeldPublish;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, UnloggedPublishItem};
-use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches};
+use crate::architecture::ownership::unlogged_publish::{SentUnloggedPublish, batches};
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
@@ -69,7 +69,7 @@ impl ShardClient {
                 self.send_held_publishes(conn, gateway.now());
                 continue;
             };
-            let PendingUnlogged { conn, ack_slot, .. } = pending;
+            let SentUnloggedPublish { conn, ack_slot, .. } = pending;
             let committed = self.at_once();
             let Some(client) = self.clients.get_mut(&conn) else { continue };
             client.path(shard).unlogged -= 1;
@@ -114,10 +114,10 @@ impl ShardClient {
         &mut self,
         shard: ShardId,
         number: Option<u64>,
-        pending: PendingUnlogged<Option<PublishSequence>>,
+        pending: SentUnloggedPublish<Option<PublishSequence>>,
         from: Option<Instant>,
     ) {
-        let PendingUnlogged { conn, ack_slot, publish, .. } = pending;
+        let SentUnloggedPublish { conn, ack_slot, publish, .. } = pending;
         if !self.clients.contains_key(&conn) {
             return;
         }

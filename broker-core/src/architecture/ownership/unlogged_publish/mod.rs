@@ -23,14 +23,14 @@ use crate::base::ids::{NodeId, ShardId, Term};
 use crate::message::Message;
 use crate::shard::{GatewayId, UnloggedPublishId};
 use dedup::UnloggedDedup;
-pub(super) use publisher::{PendingUnlogged, PublishPath, UnloggedPublishes};
+pub(super) use publisher::{PublishPath, SentUnloggedPublish, UnloggedPublishes};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 pub(super) use tracker::UnloggedTracker;
 
 /// A node's response to a leadership check.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaderAck {
+pub(super) struct LeadershipCheckReply {
     /// Whether the node's gateway regards the sender as the leader, and so has delivered its pushes.
     pub(super) accepts_leader: bool,
     /// Whether the node has a replica that has not seen a later term, and so counts towards the quorum.

@@ -52,7 +52,7 @@ impl PublishPath {
 
 /// An unlogged publish that was sent to the leader, or is about to be.
 #[derive(Debug)]
-pub(crate) struct PendingUnlogged<Ack> {
+pub(crate) struct SentUnloggedPublish<Ack> {
     pub(crate) conn: ConnId,
     /// The publish's position in its connection's queue of pending acknowledgements.
     pub(crate) ack_slot: Ack,
@@ -64,7 +64,7 @@ pub(crate) struct PendingUnlogged<Ack> {
 #[derive(Debug, Default)]
 pub(crate) struct UnloggedPublishes<Ack> {
     /// The publishes in order, starting at the oldest unanswered one. Answered slots are `None`.
-    open: VecDeque<Option<PendingUnlogged<Ack>>>,
+    open: VecDeque<Option<SentUnloggedPublish<Ack>>>,
     /// The number of the first publish in `open`.
     first: u64,
     /// How many publishes at the end of `open` have not been sent yet.
@@ -75,12 +75,12 @@ pub(crate) struct UnloggedPublishes<Ack> {
 }
 
 impl<Ack> UnloggedPublishes<Ack> {
-    pub(crate) fn push(&mut self, pending: PendingUnlogged<Ack>) {
+    pub(crate) fn push(&mut self, pending: SentUnloggedPublish<Ack>) {
         self.open.push_back(Some(pending));
         self.unsent += 1;
     }
 
-    pub(crate) fn take(&mut self, number: u64) -> Option<PendingUnlogged<Ack>> {
+    pub(crate) fn take(&mut self, number: u64) -> Option<SentUnloggedPublish<Ack>> {
         let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
         let pending = self.open.get_mut(index)?.take();
         while self.open.pop_front_if(|pending| pending.is_none()).is_some() {
@@ -90,7 +90,7 @@ impl<Ack> UnloggedPublishes<Ack> {
     }
 
     /// Removes and returns all unanswered publishes, each with its number if it was already sent.
-    pub(crate) fn take_all(&mut self) -> Vec<(Option<u64>, PendingUnlogged<Ack>)> {
+    pub(crate) fn take_all(&mut self) -> Vec<(Option<u64>, SentUnloggedPublish<Ack>)> {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let first = self.first;
         self.first += self.open.len() as u64;

@@ -2,9 +2,9 @@
 //! confirmed them.
 
 use super::retry_barrier::RetryBarrier;
-use super::{LeaderAck, batches};
+use super::{LeadershipCheckReply, batches};
 use crate::architecture::ownership::peer::frame::{
-    AckCondition, Frame, Frames, OutgoingFrame, UnloggedMessage,
+    Frame, Frames, LeaderTermCondition, OutgoingFrame, UnloggedMessage,
 };
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -27,7 +27,7 @@ const PUBLISHER_IDLE_PERIOD: Duration = Duration::from_secs(60);
 /// An unlogged message that was sent to its subscriber gateways. It is tracked until the
 /// publisher's gateway has the answer.
 #[derive(Debug)]
-struct InFlightUnlogged {
+struct PushedUnloggedMessage {
     sequence: u64,
     since: Instant,
     number: u64,
@@ -41,7 +41,7 @@ struct InFlightUnlogged {
     is_delegated: bool,
 }
 
-impl InFlightUnlogged {
+impl PushedUnloggedMessage {
     /// Checks, for the simulator, that a quorum has confirmed the leader since this publish arrived.
     /// `checked_by` is a node that confirms the leader locally before the publish is acknowledged.
     fn audit_quorum(
@@ -91,7 +91,7 @@ pub(crate) struct UnloggedTracker {
     /// its unlogged publishes as answered.
     answered_below: BTreeMap<GatewayId, u64>,
     /// The tracked messages by publisher's gateway, in order.
-    in_flight: BTreeMap<GatewayId, VecDeque<InFlightUnlogged>>,
+    in_flight: BTreeMap<GatewayId, VecDeque<PushedUnloggedMessage>>,
     /// For each node, the sequence number up to which it has confirmed receiving unlogged messages.
     received: BTreeMap<NodeId, u64>,
     /// For each voter, the message sequence number up to which it has confirmed this leader.
@@ -99,7 +99,7 @@ pub(crate) struct UnloggedTracker {
     /// Whether the next leadership check goes to all voters instead of a minimal quorum. Set when a
     /// confirmation is overdue, or a subscriber gateway declined to answer on the leader's behalf.
     asks_all: bool,
-    answers: BTreeMap<GatewayId, ReadyResults>,
+    answers: BTreeMap<GatewayId, UnsentPublishResults>,
 }
 
 /// The batch of unlogged messages for one node in this event-loop turn.
@@ -123,11 +123,11 @@ impl PushBuffer {
 
 /// The results of unlogged publishes that are ready to be sent to one publisher's gateway.
 #[derive(Debug, Default)]
-struct ReadyResults {
+struct UnsentPublishResults {
     of: Vec<(u64, Option<bool>)>,
     /// The leadership check that the publisher's node must pass locally before it may acknowledge
     /// these publishes. Set if the leader answered without waiting for that node's confirmation.
-    provided: Option<AckCondition>,
+    provided: Option<LeaderTermCondition>,
 }
 
 impl UnloggedTracker {
@@ -146,7 +146,7 @@ impl UnloggedTracker {
     /// possible while an earlier message, sent before the subscription, may still be retried
     /// through the log.
     fn could_overtake(&self, from: GatewayId, session: FencingToken) -> bool {
-        let earlier = |in_flight: &&InFlightUnlogged| in_flight.subscriptions < self.subscriptions;
+        let earlier = |in_flight: &&PushedUnloggedMessage| in_flight.subscriptions < self.subscriptions;
         let in_flight = self.in_flight.get(&from).into_iter().flatten();
         in_flight.take_while(earlier).any(|in_flight| in_flight.session == session)
     }
@@ -175,7 +175,7 @@ impl UnloggedTracker {
         self.answers.entry(from).or_default().of.push((number, None));
     }
 
-    fn refuse_in_flight(&mut self, which: impl Fn(&InFlightUnlogged) -> bool) {
+    fn refuse_in_flight(&mut self, which: impl Fn(&PushedUnloggedMessage) -> bool) {
         let mut refused = Vec::new();
         for (from, in_flight) in &mut self.in_flight {
             in_flight.retain(|in_flight| {
@@ -226,7 +226,7 @@ impl UnloggedTracker {
         self.is_closed = false;
         let timeout = if buggify!(EarlyConfirmationTimeout) { Duration::ZERO } else { CONFIRMATION_TIMEOUT };
         self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= timeout);
-        let waits = |in_flight: &InFlightUnlogged| {
+        let waits = |in_flight: &PushedUnloggedMessage| {
             let is_open = !in_flight.is_answered && !in_flight.is_delegated;
             is_open && now.saturating_since(in_flight.since) >= ASK_ALL_VOTERS_AFTER
         };
@@ -259,7 +259,7 @@ impl UnloggedTracker {
         }
         marker!(UnloggedPublishAccepted);
         self.last += 1;
-        self.in_flight.entry(unlogged_id.gateway).or_default().push_back(InFlightUnlogged {
+        self.in_flight.entry(unlogged_id.gateway).or_default().push_back(PushedUnloggedMessage {
             sequence: self.last,
             since: now,
             number: unlogged_id.number,
@@ -274,8 +274,13 @@ impl UnloggedTracker {
     /// Records a node's reply to a leadership check, which covers the unlogged messages up to
     /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
     /// set, and toward the quorum if `votes` is set.
-    pub(crate) fn on_leader_check_response(&mut self, from: NodeId, upto: u64, response: LeaderAck) {
-        let LeaderAck { accepts_leader, votes } = response;
+    pub(crate) fn on_leader_check_response(
+        &mut self,
+        from: NodeId,
+        upto: u64,
+        response: LeadershipCheckReply,
+    ) {
+        let LeadershipCheckReply { accepts_leader, votes } = response;
         if upto > self.last {
             return;
         }
@@ -339,7 +344,7 @@ impl UnloggedTracker {
             let asked = self.next_to_ask(group).into_iter();
             out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::LeaderCheck { shard, term, upto } }));
         }
-        while let Some((gateway, ReadyResults { of: answers, provided })) = self.answers.pop_first() {
+        while let Some((gateway, UnsentPublishResults { of: answers, provided })) = self.answers.pop_first() {
             let frame = Frame::UnloggedAnswer { shard, gateway, answers, provided };
             out.push(OutgoingFrame { to: gateway.node, frame });
         }
@@ -347,7 +352,7 @@ impl UnloggedTracker {
 
     /// Queues the answers to publishes that all subscriber gateways have received, once a quorum
     /// has confirmed this leader. The leader does not wait for the publisher's own node: that node
-    /// receives the message before the answer, and checks the [`AckCondition`] locally.
+    /// receives the message before the answer, and checks the [`LeaderTermCondition`] locally.
     fn settle(&mut self, group: &RaftGroup) {
         let own = group.node();
         let (received, voted) = (&self.received, &self.voted);
@@ -390,7 +395,7 @@ impl UnloggedTracker {
                     if !is_known {
                         let votes =
                             in_flight.sequence > alone || answers.provided.is_some_and(|other| other.votes);
-                        answers.provided = Some(AckCondition { term: group.term(), votes });
+                        answers.provided = Some(LeaderTermCondition { term: group.term(), votes });
                     }
                     let checked_by =
                         || answers.provided.filter(|condition| condition.votes).map(|_| from.node);

@@ -1,4 +1,4 @@
-use super::{ClusterMetadata, FeatureLevel, MemberChange, Refusal, ReplicaCountError};
+use super::{ClusterMetadata, FeatureLevel, MemberChange, MemberChangeError, ReplicaCountError};
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::NodeId;
 use crate::membership::Member;
@@ -21,7 +21,7 @@ fn cluster(nodes: u32, replicas: u8) -> ClusterMetadata {
     upgraded(ClusterMetadata::bootstrap(16, replicas, members(nodes)))
 }
 
-fn set(metadata: &mut ClusterMetadata, replicas: u8) -> Result<(), Refusal> {
+fn set(metadata: &mut ClusterMetadata, replicas: u8) -> Result<(), MemberChangeError> {
     metadata.apply(&MetaOp::Change(MemberChange::Replicas(replicas)))
 }
 
@@ -77,9 +77,9 @@ fn impossible_counts_are_refused_and_change_nothing() {
     let mut metadata = cluster(5, 3);
     metadata.apply(&MetaOp::Change(MemberChange::Drain(NodeId(5)))).expect("four are left");
     let before = metadata.clone();
-    assert_eq!(set(&mut metadata, 0), Err(Refusal::ReplicaCount(ReplicaCountError::Zero)));
+    assert_eq!(set(&mut metadata, 0), Err(MemberChangeError::ReplicaCount(ReplicaCountError::Zero)));
     let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
-    assert_eq!(set(&mut metadata, 5), Err(Refusal::ReplicaCount(too_few)));
+    assert_eq!(set(&mut metadata, 5), Err(MemberChangeError::ReplicaCount(too_few)));
     assert_eq!(metadata, before);
 }
 
@@ -89,7 +89,7 @@ fn the_count_is_fixed_below_the_third_level() {
     metadata
         .apply(&MetaOp::Raise { version: 1, level: FeatureLevel::OWNED_SESSIONS })
         .expect("the operation is valid");
-    assert_eq!(set(&mut metadata, 5), Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)));
+    assert_eq!(set(&mut metadata, 5), Err(MemberChangeError::ReplicaCount(ReplicaCountError::NotUpgraded)));
 }
 
 #[test]
@@ -164,7 +164,10 @@ fn the_encodings_are_stable() {
     check_golden_nested("Change", &[("Replicas", MemberChange::Replicas(5))]);
     let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
     let errors = [ReplicaCountError::NotUpgraded, ReplicaCountError::Zero, too_few];
-    check_golden_nested("Refusal", &errors.map(|error| ("ReplicaCount", Refusal::ReplicaCount(error))));
+    check_golden_nested(
+        "Refusal",
+        &errors.map(|error| ("ReplicaCount", MemberChangeError::ReplicaCount(error))),
+    );
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::{FILTERS, GATEWAYS, TOPICS, WATCHER};
 use broker_core::TopicFilter;
 use broker_core::codec::packet::QoS;
 use broker_core::ids::ShardId;
-use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection, StoredWill};
+use broker_core::internal::shard::entry::{AttachPrecondition, StoredWill, TakeoverDeliveryState};
 use broker_core::internal::shard::session::NEVER_S;
 use broker_core::internal::shard::{ApplyResult, AttachOp, DetachOp, FencingToken, Op, PublishOp};
 use quorate_testbed::packets::{topic_filter, topic_name};
@@ -128,7 +128,7 @@ impl ClusterModel {
             expiry_s: if this.durable { NEVER_S } else { 0 },
             window: 8,
             will,
-            old: OldConnection::Unknown,
+            old: TakeoverDeliveryState::Unknown,
             expected: AttachPrecondition::Anything,
         }
     }

@@ -1,7 +1,7 @@
 //! The model of a gateway: one stream of numbered requests per shard, retransmitted until answered.
 
 use broker_core::ids::ShardId;
-use broker_core::internal::shard::{ApplyResult, GatewayId, Op, Producer, SequenceStamp};
+use broker_core::internal::shard::{ApplyResult, GatewayId, Op, RequestSender, SequenceStamp};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The recipient of a response: a client and its connection number.
@@ -100,7 +100,7 @@ impl ModelGateway {
 impl RequestStream {
     fn stamp(&self, gateway: GatewayId, sequence: u64) -> SequenceStamp {
         let answered = self.unanswered.front().map_or(self.last + 1, |request| request.sequence);
-        SequenceStamp { producer: Producer::Gateway(gateway), sequence, answered }
+        SequenceStamp { producer: RequestSender::Gateway(gateway), sequence, answered }
     }
 }
 

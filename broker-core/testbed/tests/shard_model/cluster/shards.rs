@@ -3,10 +3,10 @@
 use broker_core::ids::{Lsn, QueuePos, SessionId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::message::Message;
-use broker_core::internal::replication::local::{LocalGroup, decode};
+use broker_core::internal::replication::local::{StandaloneLog, decode};
 use broker_core::internal::shard::queue::QueueSlot;
 use broker_core::internal::shard::{
-    ApplyResult, FencingToken, GatewayId, Op, Producer, QueueLimits, SequenceStamp, ShardEntry,
+    ApplyResult, FencingToken, GatewayId, Op, QueueLimits, RequestSender, SequenceStamp, ShardEntry,
     ShardSnapshotEncoder, ShardState, SideEffect,
 };
 use broker_core::limits::Limits;
@@ -36,7 +36,7 @@ pub(super) struct ModelShards {
     pub(super) placement: ShardMap,
     pub(super) seen: SeenMessages,
     pub(super) clock: WallTime,
-    logs: Vec<LocalGroup<()>>,
+    logs: Vec<StandaloneLog<()>>,
     entries: Vec<Vec<ShardEntry>>,
     /// The latest point-in-time copy of each shard's state, and the snapshot chunks that it must encode to.
     frozen: BTreeMap<ShardId, (ShardSnapshotEncoder, Vec<Bytes>)>,
@@ -56,7 +56,7 @@ impl ModelShards {
             placement,
             seen: SeenMessages::default(),
             clock: WallTime::from_millis(1_000),
-            logs: all().map(|_| LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO)).collect(),
+            logs: all().map(|_| StandaloneLog::new(Durability::Sync, Lsn(0), 0, Instant::ZERO)).collect(),
             entries: all().map(|_| Vec::new()).collect(),
             frozen: BTreeMap::new(),
         };
@@ -119,14 +119,14 @@ impl ModelShards {
 
     /// Whether the outbox of `from` holds an operation that `to` has not applied.
     pub(super) fn may_forward(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.state(to).last_sequence(Producer::Shard(from));
+        let applied = self.state(to).last_sequence(RequestSender::Shard(from));
         self.state(from).outbox(to, applied + 1).next().is_some()
     }
 
     /// Delivers one operation from the outbox of `from` to `to`: usually the next one, but
     /// sometimes a duplicate or one out of order.
     pub(super) fn forward(&mut self, from: ShardId, to: ShardId, rng: &mut Rng) -> Vec<SideEffect> {
-        let producer = Producer::Shard(from);
+        let producer = RequestSender::Shard(from);
         let applied = self.state(to).last_sequence(producer);
         let first = match rng.below(8) {
             0 => applied.saturating_sub(2),
@@ -149,12 +149,12 @@ impl ModelShards {
 
     /// Whether the outbox of `from` holds an operation that `to` has applied but not confirmed.
     pub(super) fn may_confirm(&self, from: ShardId, to: ShardId) -> bool {
-        let applied = self.state(to).last_sequence(Producer::Shard(from));
+        let applied = self.state(to).last_sequence(RequestSender::Shard(from));
         self.state(from).outbox(to, 0).next().is_some_and(|(first, _)| first <= applied)
     }
 
     pub(super) fn confirm(&mut self, from: ShardId, to: ShardId) {
-        let upto = self.state(to).last_sequence(Producer::Shard(from));
+        let upto = self.state(to).last_sequence(RequestSender::Shard(from));
         self.apply(from, None, Op::StreamConfirmed { shard: to, upto });
     }
 

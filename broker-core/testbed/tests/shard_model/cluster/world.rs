@@ -11,7 +11,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::internal::message::Message;
 use broker_core::internal::shard::state::read::PendingPacket;
 use broker_core::internal::shard::{
-    ApplyResult, DeliveryStep, FencingToken, GatewayId, Op, Producer, SideEffect,
+    ApplyResult, DeliveryStep, FencingToken, GatewayId, Op, RequestSender, SideEffect,
 };
 use bytes::Bytes;
 use quorate_testbed::packets::{topic_filter, topic_name};
@@ -244,16 +244,16 @@ impl ClusterModel {
 
     fn may_answer(&self, at: usize) -> bool {
         let (shard, gateway, sequence) = self.pending_responses[at];
-        let answer = self.shards.state(shard).cached_response(Producer::Gateway(gateway), sequence);
+        let answer = self.shards.state(shard).cached_response(RequestSender::Gateway(gateway), sequence);
         answer.is_none_or(|answer| {
-            let applied = |to| self.shards.state(to).last_sequence(Producer::Shard(shard));
+            let applied = |to| self.shards.state(to).last_sequence(RequestSender::Shard(shard));
             answer.awaits.iter().all(|(to, upto)| applied(*to) >= *upto)
         })
     }
 
     pub(super) fn answer(&mut self, shard: ShardId, gateway: GatewayId, sequence: u64) {
         let state = self.shards.state(shard);
-        let Some(answer) = state.cached_response(Producer::Gateway(gateway), sequence) else { return };
+        let Some(answer) = state.cached_response(RequestSender::Gateway(gateway), sequence) else { return };
         let verdict = answer.verdict.clone();
         let Some(gateway) = self.gateways.iter_mut().find(|other| other.id == gateway && other.alive) else {
             return;

@@ -12,7 +12,7 @@ use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, RecordIndex, RetainedWrite, SessionLifetime, SubscribedFilter};
 use broker_core::TopicName;
 use broker_core::time::Instant;
-use quorate_ledger::{DeviceLedger, DeviceState, MisreportedDevice};
+use quorate_ledger::{DeviceState, MisreportedDevice, PresenceLedger};
 use sim::history::{EventKind, MessageId, QoS};
 use sim::scenario::FaultKind;
 
@@ -26,7 +26,7 @@ pub(super) fn first_misreport(
     bridges: Option<&BridgeHistory<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let mut devices = DeviceLedger::default();
+    let mut devices = PresenceLedger::default();
     let is_administered =
         |kind: &FaultKind| matches!(kind, FaultKind::Admin { .. } | FaultKind::AdministerBridges { .. });
     let may_discard = !model.scenario.acl.is_empty()
@@ -54,7 +54,7 @@ pub(super) fn first_trying(model: &Model<'_>, end: RecordIndex) -> Option<Violat
     if model.history.records.iter().any(|record| matches!(record.kind, EventKind::NodeRefused { .. })) {
         return None;
     }
-    let mut devices = DeviceLedger::default();
+    let mut devices = PresenceLedger::default();
     for client in restless {
         let conns = || model.conns.values().filter(|conn| conn.client == *client);
         let is_connected = conns().any(|conn| conn.accepted().is_some() && conn.closed.is_none());
@@ -136,7 +136,7 @@ fn add_views(
     bridges: Option<&BridgeHistory<'_, '_>>,
     topic: &str,
     announcement: &RetainedWrite,
-    devices: &mut DeviceLedger,
+    devices: &mut PresenceLedger,
 ) {
     let message = &model.published[&announcement.tag.expect("an announcement has a tag")];
     let is_online = |tag: Option<MessageId>| Some(model.published.get(&tag?)?.will_of.is_none());

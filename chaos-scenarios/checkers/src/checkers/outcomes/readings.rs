@@ -1,7 +1,7 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
 use crate::checkers::Violation;
-use crate::checkers::timing::expected_wills::{ExpectedWill, WILL_DELIVERY, expected_wills};
+use crate::checkers::timing::expected_wills::{WILL_DELIVERY, WillPublishWindow, expected_wills};
 use crate::model::bridges::BridgeHistory;
 use crate::model::{
     Conn, FaultWindow, Model, NodeOutage, Publication, RecordIndex, SessionLifetime, SubAckResult,
@@ -12,7 +12,7 @@ use broker_core::auth::Action;
 use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant};
 use quorate_ledger::{
-    Consumer, FinalSessionState, LossExemption, QueueLimits, Reading, ReadingLedger, Subscription,
+    DeliveryLedger, FinalSessionState, LossExemption, QueueLimits, Reading, SubscriberLog, Subscription,
 };
 use sim::history::{ClientIndex, EventKind, MessageId, Packet, Publish, QoS};
 use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
@@ -31,7 +31,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 160;
 const USER_PROPERTY_OVERHEAD_BYTES: usize = 64;
 
 /// The ledger of a run. Its readings begin with `model.published`, and its consumers are `model.lives`.
-pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&BridgeHistory<'_, '_>>) -> ReadingLedger {
+pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&BridgeHistory<'_, '_>>) -> DeliveryLedger {
     let translator = LedgerBuilder { model, bridges, wills: expected_wills(model) };
     let indexes: BTreeMap<MessageId, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> =
@@ -43,7 +43,7 @@ pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&BridgeHistory<'_, '_>>)
     let topics: BTreeSet<&str> = published.iter().flat_map(|it| &it.topics).map(|(_, it)| &it[..]).collect();
     let consumers =
         model.lifetimes.iter().map(|lifetime| translator.consumer(lifetime, &indexes, &topics)).collect();
-    ReadingLedger { published, consumers, queue_limits }
+    DeliveryLedger { published, consumers, queue_limits }
 }
 
 pub(super) fn first_loss(
@@ -109,7 +109,7 @@ fn since_start(at: Instant) -> Duration {
 struct LedgerBuilder<'m, 'a> {
     model: &'m Model<'a>,
     bridges: Option<&'m BridgeHistory<'m, 'a>>,
-    wills: BTreeMap<MessageId, ExpectedWill>,
+    wills: BTreeMap<MessageId, WillPublishWindow>,
 }
 
 impl LedgerBuilder<'_, '_> {
@@ -197,7 +197,7 @@ impl LedgerBuilder<'_, '_> {
         lifetime: &SessionLifetime<'_>,
         indexes: &BTreeMap<MessageId, usize>,
         topics: &BTreeSet<&str>,
-    ) -> Consumer {
+    ) -> SubscriberLog {
         let model = self.model;
         let conns = || lifetime.conns.iter().map(|conn| &model.conns[conn]);
         let restricted = topics.iter().take_while(|_| !model.scenario.acl.is_empty());
@@ -219,7 +219,7 @@ impl LedgerBuilder<'_, '_> {
         let current = lifetime.conns.last().filter(|_| lifetime.at_rest);
         let broken =
             attempts().filter(|it| Some(&it.id) != current && (it.accepted().is_some() || it.unanswered()));
-        Consumer {
+        SubscriberLog {
             name: lifetime.client_id.to_owned(),
             site: self.site(model.client_of(lifetime)),
             is_durable: model.is_durable(lifetime),

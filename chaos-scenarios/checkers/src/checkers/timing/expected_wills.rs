@@ -16,13 +16,13 @@ pub(in crate::checkers) const WILL_DELIVERY: Duration = Duration::from_secs(1);
 
 /// The interval in which the broker has published a will message, or had to publish it.
 #[derive(Clone, Copy)]
-pub(in crate::checkers) struct ExpectedWill {
+pub(in crate::checkers) struct WillPublishWindow {
     pub(in crate::checkers) earliest: Instant,
     pub(in crate::checkers) latest: Instant,
 }
 
 /// The will messages that some client has received, or that were due.
-pub(in crate::checkers) fn expected_wills(model: &Model<'_>) -> BTreeMap<MessageId, ExpectedWill> {
+pub(in crate::checkers) fn expected_wills(model: &Model<'_>) -> BTreeMap<MessageId, WillPublishWindow> {
     let arrivals = LazyCell::new(|| first_arrivals(model, model.deliveries.iter().flatten()));
     let superseded = LazyCell::new(|| superseded_wills(model));
     let deadlines = LazyCell::new(|| will_deadlines(model));
@@ -33,7 +33,7 @@ pub(in crate::checkers) fn expected_wills(model: &Model<'_>) -> BTreeMap<Message
             None if conn.accepted().is_none() || superseded.contains_key(&will.tag) => return None,
             None => due_at(model, will, conn).into_iter().chain(deadlines.get(&conn.id).copied()).min()?,
         };
-        let will = || (will.tag, ExpectedWill { earliest: held_until(model, conn).min(latest), latest });
+        let will = || (will.tag, WillPublishWindow { earliest: held_until(model, conn).min(latest), latest });
         (latest < model.faults.last_at).then(will)
     });
     wills.collect()

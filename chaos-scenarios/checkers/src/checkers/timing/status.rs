@@ -110,7 +110,7 @@ impl<'a> UnhealthyPeriods<'a> {
 }
 
 /// A request that the broker has refused.
-struct Refusal<'m, 'a> {
+struct RefusedRequest<'m, 'a> {
     conn: &'m Conn<'a>,
     sent: RecordIndex,
     answered: RecordIndex,
@@ -173,7 +173,7 @@ impl<'m, 'a> StatusChecker<'m, 'a> {
     }
 
     /// The runs of refused CONNECT packets, and of refused PUBLISH packets, of each client.
-    fn refusal_series(&self) -> Vec<Vec<Refusal<'m, 'a>>> {
+    fn refusal_series(&self) -> Vec<Vec<RefusedRequest<'m, 'a>>> {
         let model = self.model;
         let (mut open, mut ended) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for conn in model.conns.values().filter(|conn| garbled_at(model, conn).is_none()) {
@@ -187,7 +187,12 @@ impl<'m, 'a> StatusChecker<'m, 'a> {
                 };
                 let key = (conn.client, request.kind == RequestKind::Connect);
                 if is_refusal {
-                    open.entry(key).or_default().push(Refusal { conn, sent: request.sent, answered, code });
+                    open.entry(key).or_default().push(RefusedRequest {
+                        conn,
+                        sent: request.sent,
+                        answered,
+                        code,
+                    });
                 } else {
                     ended.extend(open.remove(&key));
                 }
@@ -199,7 +204,7 @@ impl<'m, 'a> StatusChecker<'m, 'a> {
     }
 
     /// Why `refusal` need not show in the health reports of `interval`.
-    fn exemption(&self, refusal: &Refusal<'_, '_>, interval: Interval) -> Option<&'static str> {
+    fn exemption(&self, refusal: &RefusedRequest<'_, '_>, interval: Interval) -> Option<&'static str> {
         let mut faults = self.model.faults.windows.iter();
         if let EventKind::Sent { packet: Packet::Publish(publish), .. } =
             &self.model.record(refusal.sent).kind

@@ -31,7 +31,7 @@ use leadership::LeadershipInputs;
 use sim::history::EventKind;
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeSet;
-use throttling::ThrottlingLoad;
+use throttling::ThrottledWorkload;
 
 /// A time interval, as its start and its end.
 pub(crate) type Interval = (Instant, Instant);
@@ -95,7 +95,7 @@ pub(crate) struct Availability {
     /// When the operator first changed the membership.
     pub(crate) reconfigured_at: Instant,
     nodes: Vec<NodeId>,
-    throttling: Option<ThrottlingLoad>,
+    throttling: Option<ThrottledWorkload>,
     /// By node and shard: when the node, or its link to the shard's leader, was not healthy, or the node
     /// waited for the feature level at which it serves.
     unreachable: Vec<Vec<Vec<Interval>>>,
@@ -153,7 +153,7 @@ impl Availability {
             shards: read_terms(model),
             reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),
             nodes,
-            throttling: ThrottlingLoad::new(model),
+            throttling: ThrottledWorkload::new(model),
             unreachable: Vec::new(),
             leaders_apart: Vec::new(),
             outside_majority: Vec::new(),

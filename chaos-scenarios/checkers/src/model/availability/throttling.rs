@@ -15,7 +15,7 @@ const REPORT_MESSAGES: u64 = 11;
 
 /// The load of a run whose leaders have a low limit on uncommitted bytes.
 #[derive(Debug)]
-pub(super) struct ThrottlingLoad {
+pub(super) struct ThrottledWorkload {
     /// A leader at its limit accepts at least this many bytes in each replication round.
     bytes_per_round: u64,
     /// The size of the log entries for one `$SYS` report of every node. All nodes may report at once.
@@ -25,7 +25,7 @@ pub(super) struct ThrottlingLoad {
     load: Vec<(Instant, u64)>,
 }
 
-impl ThrottlingLoad {
+impl ThrottledWorkload {
     /// `None` if the limit on uncommitted bytes is too high to delay anything.
     pub(super) fn new(model: &Model<'_>) -> Option<Self> {
         let limits = model.scenario.topology.nodes.iter().map(|spec| spec.groups.uncommitted_bytes_max);
@@ -39,7 +39,7 @@ impl ThrottlingLoad {
         });
         let reporters = model.scenario.topology.nodes.iter().filter(|spec| spec.report_every_ms.is_some());
         let report_bytes = reporters.count() as u64 * REPORT_MESSAGES * ENTRY_BYTES;
-        Some(ThrottlingLoad { bytes_per_round: limit.max(1), report_bytes, load: load.collect() })
+        Some(ThrottledWorkload { bytes_per_round: limit.max(1), report_bytes, load: load.collect() })
     }
 
     /// The time to commit the requests that may be queued at `at`. No request stays queued for longer than a

@@ -8,7 +8,7 @@ pub(super) mod instructions;
 mod workload;
 
 use super::{CheckReport, testbed};
-use quorate_testbed::{Config, NodeOrder, WorkCounters};
+use quorate_testbed::{Config, NodeScheduling, WorkCounters};
 use sim::panics::guarded;
 use sim::scenario::Architecture;
 use workload::PhaseCost;
@@ -54,7 +54,7 @@ impl WorkloadVariant {
 fn config(architecture: Architecture, nodes: usize) -> Config {
     // Use only two shards, so that each holds much of the state and a linear scan of it stands out.
     let config = testbed::config(architecture, nodes, 2);
-    Config { schedule: NodeOrder::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
+    Config { schedule: NodeScheduling::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
 }
 
 /// Compares the I/O and the turns of each phase at both sizes.

@@ -22,7 +22,7 @@ use broker_core::codec::packet::{
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytestring::ByteString;
-use quorate_testbed::{Config, DiskContents, NodeOrder, Testbed};
+use quorate_testbed::{Config, DiskContents, NodeScheduling, Testbed};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -78,7 +78,7 @@ impl<'a> ScriptDriver<'a> {
             config.backlog.is_unlimited = false;
         }
         let testbed = testbed::start(Config {
-            schedule: NodeOrder::Shuffled,
+            schedule: NodeScheduling::Shuffled,
             seed,
             limits: limits.clone(),
             snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },

@@ -25,7 +25,7 @@ impl MessageKey {
 
 /// One step of a message through the model.
 #[derive(Debug)]
-pub(super) struct ModelNote {
+pub(super) struct JournalEntry {
     message: MessageKey,
     /// The session whose copy the step concerns; `None` if it concerns all copies.
     session: Option<ByteString>,
@@ -34,33 +34,33 @@ pub(super) struct ModelNote {
     text: String,
 }
 
-impl ModelNote {
+impl JournalEntry {
     /// A note that applies to every session's copy of a message.
     pub(super) fn message(publish: &Publish, text: impl Into<String>) -> Self {
         let message = MessageKey::new(&publish.topic, &publish.payload);
-        ModelNote { message, session: None, removes_will: false, text: text.into() }
+        JournalEntry { message, session: None, removes_will: false, text: text.into() }
     }
 
     /// A note that applies only to the copy of the message for `session`.
     pub(super) fn copy(publish: &Publish, session: &ByteString, text: impl Into<String>) -> Self {
-        ModelNote { session: Some(session.clone()), ..ModelNote::message(publish, text) }
+        JournalEntry { session: Some(session.clone()), ..JournalEntry::message(publish, text) }
     }
 
     /// A note on how a will message was set.
     pub(super) fn will(will: &Will, text: impl Into<String>) -> Self {
         let message = MessageKey::new(will.topic.as_str(), &will.payload);
-        ModelNote { message, session: None, removes_will: false, text: text.into() }
+        JournalEntry { message, session: None, removes_will: false, text: text.into() }
     }
 
     /// A note that a will message was removed from its session.
     pub(super) fn will_removed(will: &Will, text: impl Into<String>) -> Self {
-        ModelNote { removes_will: true, ..ModelNote::will(will, text) }
+        JournalEntry { removes_will: true, ..JournalEntry::will(will, text) }
     }
 }
 
 #[derive(Clone, Debug, Default)]
 struct JournalContents {
-    notes: Vec<(u64, Rc<ModelNote>)>,
+    notes: Vec<(u64, Rc<JournalEntry>)>,
     /// The wills that the broker stored after the model had removed them, each with a description.
     stale_wills: Vec<(MessageKey, String)>,
     next_requests: Vec<String>,
@@ -89,7 +89,7 @@ impl ModelJournal {
         self.0.is_some()
     }
 
-    pub(super) fn note(&mut self, at_ms: u64, note: impl FnOnce() -> ModelNote) {
+    pub(super) fn note(&mut self, at_ms: u64, note: impl FnOnce() -> JournalEntry) {
         if let Some(entries) = &mut self.0 {
             entries.notes.push((at_ms, Rc::new(note())));
         }

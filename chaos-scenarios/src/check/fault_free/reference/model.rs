@@ -6,8 +6,8 @@
 
 use super::choices::ChoicePath;
 use super::describe;
-use super::journal::{MessageKey, ModelNote};
-use super::queue::{DeliveryStage, ModelMessage, Receiver};
+use super::journal::{JournalEntry, MessageKey};
+use super::queue::{DeliveryStage, ModelMessage, ReceiverLimits};
 use super::requests;
 use super::sessions::{ModelSessions, Subscription, shared_filter};
 use broker_core::codec::packet::{
@@ -31,7 +31,7 @@ struct ModelConnection {
     node: usize,
     /// The key of the session; `None` once the broker must close the connection.
     client_id: Option<ByteString>,
-    receiver: Receiver,
+    receiver: ReceiverLimits,
     aliases: BTreeMap<NonZeroU16, ByteString>,
     /// The packets that the broker owes, apart from PUBLISH and PUBREL.
     responses: Vec<Packet>,
@@ -58,7 +58,7 @@ impl ReferenceModel {
             connect: Rc::new(connect.clone()),
             node,
             client_id: None,
-            receiver: Receiver {
+            receiver: ReceiverLimits {
                 version: connect.version,
                 window: usize::from(receive_max.min(limits.inflight_max)),
                 packet_bytes_max: properties.packet_bytes_max.map_or(usize::MAX, |max| max.get() as usize),
@@ -229,7 +229,7 @@ impl ReferenceModel {
                 return None;
             }
         }
-        self.sessions.note(|| ModelNote::message(&packet, format!("connection {conn} published it")));
+        self.sessions.note(|| JournalEntry::message(&packet, format!("connection {conn} published it")));
         let unreleased_id = packet.id.filter(|_| packet.qos == QoS::ExactlyOnce);
         let reason = if self.exceeds_topic_limits(&packet.topic) {
             ReasonCode::TopicNameInvalid
@@ -240,7 +240,7 @@ impl ReferenceModel {
         } else if unreleased_id.is_some_and(|id| self.sessions.get(client_id).unreleased.contains(&id)) {
             // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
             self.sessions
-                .note(|| ModelNote::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
+                .note(|| JournalEntry::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
             ReasonCode::NoMatchingSubscribers
         } else if !self.admits_retained(conn, &mut packet, choices) {
             ReasonCode::QuotaExceeded
@@ -257,7 +257,7 @@ impl ReferenceModel {
             }
         };
         if reason.is_error() {
-            self.sessions.note(|| ModelNote::message(&packet, format!("it was refused with {reason:?}")));
+            self.sessions.note(|| JournalEntry::message(&packet, format!("it was refused with {reason:?}")));
         }
         let ack = Ack::new(publish.id?, reason);
         Some(if publish.qos == QoS::AtLeastOnce { Packet::PubAck(ack) } else { Packet::PubRec(ack) })
@@ -336,7 +336,7 @@ impl ReferenceModel {
             && let Some(will) = self.sessions.get(client_id).will.take()
         {
             let text = "a normal DISCONNECT, which discards the will [MQTT-3.14.4-3]";
-            self.sessions.note(|| ModelNote::will_removed(&will, text));
+            self.sessions.note(|| JournalEntry::will_removed(&will, text));
         }
         self.connection(conn).client_id = None;
         self.sessions.detach(client_id, false, choices);
@@ -380,7 +380,7 @@ impl ReferenceModel {
                 queue.on_publish(publish, connection.receiver, at_ms, choices)?;
                 if let Some(client_id) = client_id {
                     let note =
-                        || ModelNote::copy(publish, client_id, format!("connection {conn} received it"));
+                        || JournalEntry::copy(publish, client_id, format!("connection {conn} received it"));
                     self.sessions.journal.note(at_ms, note);
                 }
                 Ok(())

@@ -75,7 +75,7 @@ pub(super) struct ModelDelivery {
 
 /// The negotiated limits of the connection that a queue is sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Receiver {
+pub(super) struct ReceiverLimits {
     pub(super) version: Version,
     pub(super) window: usize,
     pub(super) packet_bytes_max: usize,
@@ -124,18 +124,18 @@ impl ModelDelivery {
     }
 
     /// [MQTT-3.1.2-25]
-    fn is_too_large(&self, receiver: Receiver) -> bool {
+    fn is_too_large(&self, receiver: ReceiverLimits) -> bool {
         let packet = || Packet::Publish(self.packet(receiver.version, 0, None));
         receiver.packet_bytes_max < usize::MAX
             && encoded_len(receiver.version, &packet()) > receiver.packet_bytes_max
     }
 
-    fn may_be_dropped(&self, receiver: Receiver, now_ms: u64) -> bool {
+    fn may_be_dropped(&self, receiver: ReceiverLimits, now_ms: u64) -> bool {
         self.optional || self.is_expired(now_ms, -(TOLERANCE_MS as i64)) || self.is_too_large(receiver)
     }
 
     /// The reason why a copy that [`DeliveryQueue::check_drained`] has removed was not owed.
-    pub(super) fn drop_reason(&self, receiver: Receiver, now_ms: u64) -> &'static str {
+    pub(super) fn drop_reason(&self, receiver: ReceiverLimits, now_ms: u64) -> &'static str {
         if self.is_too_large(receiver) {
             "it exceeded the client's Maximum Packet Size [MQTT-3.1.2-25]"
         } else if self.is_expired(now_ms, -(TOLERANCE_MS as i64)) {
@@ -210,7 +210,7 @@ impl DeliveryQueue {
 
     /// The index of the first delivery that the broker may not send yet. Its send limit (span) is
     /// `2 * window + 16` queue positions from the oldest unacknowledged delivery, including completed ones.
-    fn span_end(&self, receiver: Receiver) -> Option<usize> {
+    fn span_end(&self, receiver: ReceiverLimits) -> Option<usize> {
         let positions = self.deliveries.iter().enumerate().filter(|(_, it)| it.qos != QoS::AtMostOnce);
         let mut positions = positions
             .skip_while(|(_, it)| !matches!(it.stage, DeliveryStage::Sent | DeliveryStage::Released));
@@ -241,7 +241,7 @@ impl DeliveryQueue {
     pub(super) fn on_publish(
         &mut self,
         observed: &Publish,
-        receiver: Receiver,
+        receiver: ReceiverLimits,
         now_ms: u64,
         choices: &mut ChoicePath,
     ) -> Result<(), String> {
@@ -277,7 +277,13 @@ impl DeliveryQueue {
     }
 
     /// Checks that `observed` may be the transmission of the delivery at `index`.
-    fn check(&self, index: usize, observed: &Publish, receiver: Receiver, now_ms: u64) -> Result<(), String> {
+    fn check(
+        &self,
+        index: usize,
+        observed: &Publish,
+        receiver: ReceiverLimits,
+        now_ms: u64,
+    ) -> Result<(), String> {
         let delivery = &self.deliveries[index];
         let expected = delivery.packet(receiver.version, now_ms, Some(observed));
         let is_overtaken = |earlier: &&ModelDelivery| {
@@ -304,7 +310,7 @@ impl DeliveryQueue {
     }
 
     /// Matches a PUBREL from the broker.
-    pub(super) fn on_release(&mut self, observed: &Ack, receiver: Receiver) -> Result<(), String> {
+    pub(super) fn on_release(&mut self, observed: &Ack, receiver: ReceiverLimits) -> Result<(), String> {
         let is_expected = |delivery: &&mut ModelDelivery| {
             let is_dropped = delivery.stage == DeliveryStage::Queued
                 && (delivery.optional || delivery.is_too_large(receiver));
@@ -318,7 +324,7 @@ impl DeliveryQueue {
     }
 
     /// Checks that the broker has sent everything that the in-flight window and its send limit (span) allow.
-    pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
+    pub(super) fn check_drained(&mut self, receiver: ReceiverLimits, now_ms: u64) -> Result<(), String> {
         let qos2_in_flight = self
             .deliveries
             .iter()
@@ -340,7 +346,7 @@ impl DeliveryQueue {
         result
     }
 
-    fn check_all_sent(&self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
+    fn check_all_sent(&self, receiver: ReceiverLimits, now_ms: u64) -> Result<(), String> {
         for delivery in &self.deliveries {
             let packet = || describe::publish(&delivery.packet(receiver.version, now_ms, None));
             match delivery.stage {
@@ -361,7 +367,8 @@ impl DeliveryQueue {
 mod tests {
     use super::*;
 
-    const UNLIMITED: Receiver = Receiver { version: Version::V5, window: 1, packet_bytes_max: usize::MAX };
+    const UNLIMITED: ReceiverLimits =
+        ReceiverLimits { version: Version::V5, window: 1, packet_bytes_max: usize::MAX };
 
     fn delivery(id: u16, stage: DeliveryStage) -> ModelDelivery {
         let packet = Publish::new("a", vec![0; 100]);
@@ -382,7 +389,7 @@ mod tests {
 
     #[test]
     fn a_message_is_owed_only_within_the_span_of_the_oldest_unacknowledged_delivery() {
-        let receiver = Receiver { window: 2, ..UNLIMITED };
+        let receiver = ReceiverLimits { window: 2, ..UNLIMITED };
         let is_expected = |dropped: usize| {
             let mut queue = DeliveryQueue {
                 deliveries: vec![delivery(1, DeliveryStage::Sent)],
@@ -408,7 +415,7 @@ mod tests {
         queue.check_drained(UNLIMITED, 0).unwrap();
         assert!(queue.on_release(&pubrel, UNLIMITED).is_err());
 
-        queue.check_drained(Receiver { packet_bytes_max: 48, ..UNLIMITED }, 0).unwrap();
+        queue.check_drained(ReceiverLimits { packet_bytes_max: 48, ..UNLIMITED }, 0).unwrap();
         queue.rewind();
         assert_eq!(queue.on_release(&pubrel, UNLIMITED), Ok(()));
     }

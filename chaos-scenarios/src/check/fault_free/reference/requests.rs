@@ -1,8 +1,8 @@
 //! Describes requests, acknowledgements and drops in the model's terms, for its journal.
 
 use super::describe;
-use super::journal::ModelNote;
-use super::queue::Receiver;
+use super::journal::JournalEntry;
+use super::queue::ReceiverLimits;
 use super::sessions::ModelSessions;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{Connect, Packet};
@@ -27,7 +27,7 @@ pub(super) fn note_connect(
     if let Some(will) = &connect.will {
         let delay_s = will.properties.delay_s.unwrap_or(0);
         let origin = || format!("connection {conn} set it as its will, with a delay of {delay_s} s");
-        sessions.note(|| ModelNote::will(will, format!("{}, in a CONNECT that {outcome}", origin())));
+        sessions.note(|| JournalEntry::will(will, format!("{}, in a CONNECT that {outcome}", origin())));
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) fn note_packet(sessions: &mut ModelSessions, client_id: &ByteString, 
         let mut deliveries = sessions.get(client_id).queue.deliveries.iter();
         if let Some(message) = deliveries.find(|it| it.id == Some(ack.id)).map(|it| it.message.clone()) {
             let text = format!("the client answered {}", describe::packet(packet));
-            sessions.note(|| ModelNote::copy(&message.packet, client_id, text));
+            sessions.note(|| JournalEntry::copy(&message.packet, client_id, text));
         }
     }
 }
@@ -68,7 +68,7 @@ fn holders(sessions: &ModelSessions, client_id: &ByteString, filter: &ByteString
 pub(super) fn check_drained(
     sessions: &mut ModelSessions,
     client_id: &ByteString,
-    receiver: Receiver,
+    receiver: ReceiverLimits,
 ) -> Result<(), String> {
     let (now_ms, is_recording) = (sessions.now_ms, sessions.journal.is_enabled());
     let queue = &mut sessions.get(client_id).queue;
@@ -77,7 +77,7 @@ pub(super) fn check_drained(
     dropped.retain(|copy| queue.deliveries.iter().all(|kept| kept.message != copy.message));
     for copy in dropped {
         sessions
-            .note(|| ModelNote::copy(&copy.message.packet, client_id, copy.drop_reason(receiver, now_ms)));
+            .note(|| JournalEntry::copy(&copy.message.packet, client_id, copy.drop_reason(receiver, now_ms)));
     }
     result
 }

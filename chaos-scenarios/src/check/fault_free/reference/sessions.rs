@@ -3,7 +3,7 @@
 mod groups;
 
 use super::choices::ChoicePath;
-use super::journal::{ModelJournal, ModelNote};
+use super::journal::{JournalEntry, ModelJournal};
 use super::queue::{DeliveryQueue, DeliveryStage, ModelDelivery, ModelMessage, TOLERANCE_MS};
 use super::quota::{self, QuotaKind};
 use broker_core::codec::packet::{
@@ -102,7 +102,7 @@ impl ModelSessions {
         }
     }
 
-    pub(super) fn note(&mut self, note: impl FnOnce() -> ModelNote) {
+    pub(super) fn note(&mut self, note: impl FnOnce() -> JournalEntry) {
         self.journal.note(self.now_ms, note);
     }
 
@@ -205,7 +205,7 @@ impl ModelSessions {
             let kind = if connect.will.is_some() { "with another will" } else { "without a will" };
             let rule = "which cancels the previous connection's delayed will [MQTT-3.1.3-9]";
             let note =
-                || ModelNote::will_removed(&will, format!("a CONNECT {kind} resumed the session, {rule}"));
+                || JournalEntry::will_removed(&will, format!("a CONNECT {kind} resumed the session, {rule}"));
             self.journal.note(self.now_ms, note);
         }
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
@@ -259,7 +259,7 @@ impl ModelSessions {
         let Some(session) = self.by_client.remove(client_id) else { return };
         for delivery in session.queue.deliveries {
             self.note(|| {
-                ModelNote::copy(&delivery.message.packet, client_id, "the session ended with its queue")
+                JournalEntry::copy(&delivery.message.packet, client_id, "the session ended with its queue")
             });
             // Another member gets an unacknowledged message, except for QoS 2 that was sent.
             // [MQTT-4.8.2-4, -5]
@@ -276,7 +276,7 @@ impl ModelSessions {
     }
 
     fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut ChoicePath) {
-        self.note(|| ModelNote::will_removed(will, "the will became due for publication [MQTT-3.1.2-8]"));
+        self.note(|| JournalEntry::will_removed(will, "the will became due for publication [MQTT-3.1.2-8]"));
         let source = will.properties.clone();
         let extras = PublishExtras {
             response_topic: source.response_topic,
@@ -319,7 +319,7 @@ impl ModelSessions {
                 _ => "queued it as a retained message",
             };
             let text = || format!("the subscription to '{filter}' {outcome}");
-            self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text()));
+            self.journal.note(self.now_ms, || JournalEntry::copy(&message.packet, client_id, text()));
         }
         if !sends_retained || inner.is_some() {
             return;
@@ -340,11 +340,11 @@ impl ModelSessions {
         // [MQTT-3.3.1-5, -6, -7]
         if *retain && let Some(old) = self.retained.remove(topic) {
             let verb = if payload.is_empty() { "deleted" } else { "replaced" };
-            self.note(|| ModelNote::message(&old.packet, format!("a later retained message {verb} it")));
+            self.note(|| JournalEntry::message(&old.packet, format!("a later retained message {verb} it")));
         }
         if *retain && !payload.is_empty() {
             self.retained.insert(topic.clone(), Rc::clone(message));
-            self.note(|| ModelNote::message(&message.packet, "it became the topic's retained message"));
+            self.note(|| JournalEntry::message(&message.packet, "it became the topic's retained message"));
         }
         let older_retained = self.retained.get(topic).filter(|_| message.packet.qos == QoS::AtMostOnce);
         let older_retained = older_retained.cloned();
@@ -377,10 +377,10 @@ impl ModelSessions {
                 });
                 is_wanted |= (overflows || session.push(copy)) && session.scope == origin;
                 let text = if overflows { "the session's full queue dropped it" } else { "it was queued" };
-                self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text));
+                self.journal.note(self.now_ms, || JournalEntry::copy(&message.packet, client_id, text));
             } else {
                 let text = || unrouted(session, topic);
-                self.journal.note(self.now_ms, || ModelNote::copy(&message.packet, client_id, text()));
+                self.journal.note(self.now_ms, || JournalEntry::copy(&message.packet, client_id, text()));
             }
         }
         for (group, scope) in &groups {
@@ -449,7 +449,7 @@ fn matches(filter: &str, topic: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::queue::Receiver;
+    use super::super::queue::ReceiverLimits;
     use super::*;
     use broker_core::codec::packet::Version;
 
@@ -467,7 +467,7 @@ mod tests {
                 sessions.publish(&Rc::new(message), choices);
             }
             sessions.subscribe(&client, &"+".into(), subscription);
-            let receiver = Receiver { version: Version::V3, window: 1, packet_bytes_max: usize::MAX };
+            let receiver = ReceiverLimits { version: Version::V3, window: 1, packet_bytes_max: usize::MAX };
             let copy = Publish { retain: true, ..Publish::new("a", "retained") };
             sessions.get(&client).queue.on_publish(&copy, receiver, 0, choices).is_ok()
         };

@@ -1,6 +1,6 @@
 //! The outcomes of a run as its clients see them, and their comparison with those of another run.
 
-use super::script::{AFTER_CONNECT_MS, MEMBER_PREFIX, RoundPause, Script};
+use super::script::{AFTER_CONNECT_MS, MEMBER_PREFIX, PauseBetweenRounds, Script};
 use broker_core::event::{DropReason, Event};
 use broker_core::time::{Duration, Instant};
 use sim::RunOutcome;
@@ -111,7 +111,7 @@ impl<'s> RunOutcomes<'s> {
         &self,
         reference: &Self,
         slowdown_max: u32,
-        outages: &[RoundPause],
+        outages: &[PauseBetweenRounds],
     ) -> Vec<String> {
         let descriptions = BTreeSet::from_iter(self.times.keys().chain(reference.times.keys()));
         let mut differences = Vec::new();
@@ -140,8 +140,9 @@ impl<'s> RunOutcomes<'s> {
     }
 
     /// The latest time for an outcome that the reference run has at `expected`.
-    fn deadline(&self, expected: Instant, slowdown_max: u32, outages: &[RoundPause]) -> Instant {
-        let is_during = |pause: &&RoundPause| (pause.from_ms..pause.until_ms).contains(&expected.as_millis());
+    fn deadline(&self, expected: Instant, slowdown_max: u32, outages: &[PauseBetweenRounds]) -> Instant {
+        let is_during =
+            |pause: &&PauseBetweenRounds| (pause.from_ms..pause.until_ms).contains(&expected.as_millis());
         if let Some(outage) = outages.iter().find(is_during) {
             return Instant::from_millis(outage.until_ms);
         }

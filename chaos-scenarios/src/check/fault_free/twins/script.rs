@@ -39,7 +39,7 @@ pub(super) const MEMBER_PREFIX: &str = "member";
 
 /// The time between the rounds of two periods.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RoundPause {
+pub(super) struct PauseBetweenRounds {
     /// By this time, the last round is complete and synced.
     pub(super) from_ms: u64,
     pub(super) until_ms: u64,
@@ -49,7 +49,7 @@ pub(super) struct RoundPause {
 
 pub(super) struct Script {
     pub(super) scenario: Scenario,
-    pub(super) pauses: Vec<RoundPause>,
+    pub(super) pauses: Vec<PauseBetweenRounds>,
     /// The only node without clients.
     pub(super) spare: NodeId,
     rng: Rng,
@@ -244,7 +244,7 @@ impl Script {
                 self.leave(client, Action::Disconnect(Disconnect::default()));
             }
         }
-        self.pauses.push(RoundPause { from_ms: self.now_ms + 1_000, until_ms, is_idle });
+        self.pauses.push(PauseBetweenRounds { from_ms: self.now_ms + 1_000, until_ms, is_idle });
     }
 
     fn read_retained_messages(&mut self) {

@@ -1,6 +1,6 @@
 //! Changes to a cluster that its clients must not notice: options, and faults during the script's pauses.
 
-use super::script::{RoundPause, Script};
+use super::script::{PauseBetweenRounds, Script};
 use crate::generate::generator::cluster::upgrades::upgrade;
 use crate::generate::generator::low_threshold_range;
 use broker_core::ids::NodeId;
@@ -16,7 +16,7 @@ pub(super) struct ScenarioVariation {
     /// A description of each change.
     pub(super) changes: Vec<String>,
     /// The pauses with faults, during which a timer may fire late.
-    pub(super) outages: Vec<RoundPause>,
+    pub(super) outages: Vec<PauseBetweenRounds>,
     rng: Rng,
     /// Whether a fault has changed the members or their versions. A run has at most one such fault.
     is_reconfigured: bool,

@@ -35,14 +35,14 @@ use sim::scenario::Scenario;
 
 /// The name of a trait, the inverse of its probability in the sparse swarms, its percentage in the dense
 /// swarm, and its implementation.
-type SwarmTrait = (&'static str, u64, u64, fn(&mut SwarmBuilder<'_>));
+type SwarmFeature = (&'static str, u64, u64, fn(&mut SwarmBuilder<'_>));
 
 /// Keeps a trait out of a swarm. Regression seeds depend on the draws of the sparse swarms.
 const NEVER: u64 = 0;
 
 /// All traits, in the order in which they apply. A trait sees the clients, steps and time that earlier
 /// traits have added.
-const TRAITS: &[SwarmTrait] = &[
+const TRAITS: &[SwarmFeature] = &[
     ("clean sessions only", 7, 1, settings::clean_sessions_only),
     ("many topics", 4, 25, settings::many_topics),
     ("many shards", 40, 1, settings::many_shards),
@@ -183,7 +183,7 @@ pub(super) fn apply_densely(scenario: &mut Scenario, start_ms: u64) {
     builder.finish();
 }
 
-fn drawn(root: &Rng) -> impl Iterator<Item = &'static SwarmTrait> + use<> {
+fn drawn(root: &Rng) -> impl Iterator<Item = &'static SwarmFeature> + use<> {
     let switches = root.fork("switches");
     TRAITS.iter().filter(move |(name, one_in, ..)| *one_in != NEVER && switches.fork(name).chance(1, *one_in))
 }

@@ -8,10 +8,10 @@ use broker_core::internal::base::rng::Rng;
 use sim::scenario::Scenario;
 
 /// The name of a trait, the inverse of its probability, and its implementation.
-type SiteSwarmTrait = (&'static str, u64, fn(&mut SwarmBuilder<'_>));
+type SiteSwarmFeature = (&'static str, u64, fn(&mut SwarmBuilder<'_>));
 
 /// The traits that each site draws. Few seeds have bridges, so they are more frequent than in the swarm.
-const OF_EACH_SITE: &[SiteSwarmTrait] = &[
+const OF_EACH_SITE: &[SiteSwarmFeature] = &[
     ("small disks", 20, faults::small_disks),
     ("packet loss", 12, faults::packet_loss),
     ("restarts in a row", 8, faults::restarts_in_a_row),
@@ -22,7 +22,7 @@ const OF_EACH_SITE: &[SiteSwarmTrait] = &[
 ];
 
 /// The traits that change the membership of the first site, or the settings of all nodes.
-const OF_FIRST_SITE: &[SiteSwarmTrait] = &[
+const OF_FIRST_SITE: &[SiteSwarmFeature] = &[
     ("small files", 4, settings::small_files),
     ("unequal disks", 7, settings::unequal_disks),
     ("clock skew", 8, settings::clock_skew),

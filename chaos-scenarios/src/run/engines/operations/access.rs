@@ -1,11 +1,11 @@
 //! Clients that log in, publish and subscribe at random nodes, and compare each outcome with the model.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{Connection, RESPONSE_MS, api, durable, get, http, login, tls_net, within};
 use super::files::{self, ADMIN_TOKEN};
 use super::model::{AppliedVersions, BanTarget, CERTIFICATES, PossibleNodeState, TOPICS, USERS};
 use super::topology::{GUEST_PORT, MQTT_PORT, NAT_PORT, PEERS_PORT, SETTLE_MS, TLS_PORT, address};
-use super::world::{NodeProbe, World, pause};
+use super::world::{NodeStateAtStart, OperationsRun, pause};
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{QoS, ReasonCode};
 use quorate_admin::admin_client::request_from_any_node;
@@ -17,7 +17,7 @@ use serde_json::Value;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
-pub(super) fn start(world: &Rc<World>) {
+pub(super) fn start(world: &Rc<OperationsRun>) {
     for task in 0..5 {
         spawn_local(log_in_repeatedly(world.clone(), task));
     }
@@ -38,18 +38,18 @@ struct Login {
 
 impl Login {
     /// A login with a password that `node` may accept, if the user has one.
-    fn current(world: &World, node: usize, task: &str, user: usize) -> Self {
+    fn current(world: &OperationsRun, node: usize, task: &str, user: usize) -> Self {
         let password = world.pick(&world.possible(confirmed(world.probe(node)), &|view| view.password(user)));
         let password = password.unwrap_or_else(|| earlier_password(world, user));
         Login { client: format!("{task}-user-{user}"), user, password, bans: vec![BanTarget::User(user)] }
     }
 
-    fn expectation(&self, view: &PossibleNodeState<'_>) -> Case {
+    fn expectation(&self, view: &PossibleNodeState<'_>) -> InvariantCase {
         match view.password(self.user) {
-            None => Case::UnknownUser,
-            Some(password) if password != self.password => Case::OldPassword,
-            Some(_) if view.bans_any(&self.bans) => Case::Banned,
-            Some(_) => Case::ValidLogin,
+            None => InvariantCase::UnknownUser,
+            Some(password) if password != self.password => InvariantCase::OldPassword,
+            Some(_) if view.bans_any(&self.bans) => InvariantCase::Banned,
+            Some(_) => InvariantCase::ValidLogin,
         }
     }
 
@@ -62,8 +62,8 @@ impl Login {
 
     async fn connect(
         &self,
-        world: &World,
-        probe: NodeProbe,
+        world: &OperationsRun,
+        probe: NodeStateAtStart,
         session: fn(Connect) -> Connect,
     ) -> Option<Connection> {
         let port = if self.bans.contains(&BanTarget::Guests) { GUEST_PORT } else { MQTT_PORT };
@@ -84,31 +84,34 @@ impl Login {
                     | ReasonCode::NotAuthorized
             )
         );
-        if !expected.contains(&Case::ValidLogin) && is_verdict {
+        if !expected.contains(&InvariantCase::ValidLogin) && is_verdict {
             world.check(expected[0], attempt.is_err(), &observed);
-        } else if world.certain(probe, &|view| self.expectation(view)) == Some(Case::ValidLogin)
+        } else if world.certain(probe, &|view| self.expectation(view)) == Some(InvariantCase::ValidLogin)
             && (is_verdict || world.is_undisturbed(probe))
         {
-            world.check(Case::ValidLogin, attempt.is_ok(), &observed);
+            world.check(InvariantCase::ValidLogin, attempt.is_ok(), &observed);
         }
         attempt.ok()
     }
 }
 
 /// Holds the node to the changes that it has confirmed before a restart, too.
-fn confirmed(probe: NodeProbe) -> NodeProbe {
-    NodeProbe { applied: AppliedVersions { settings: probe.applied.confirmed, ..probe.applied }, ..probe }
+fn confirmed(probe: NodeStateAtStart) -> NodeStateAtStart {
+    NodeStateAtStart {
+        applied: AppliedVersions { settings: probe.applied.confirmed, ..probe.applied },
+        ..probe
+    }
 }
 
 /// One of the user's latest passwords, or the one in a file, which the settings may override.
-fn earlier_password(world: &World, user: usize) -> u64 {
+fn earlier_password(world: &OperationsRun, user: usize) -> u64 {
     let model = world.model.borrow();
     let in_file = model.newest_files(world.any_node()).users.get(&user);
     world.pick(&Vec::from_iter(model.passwords[user].iter().rev().take(3).chain(in_file).copied()))
 }
 
 /// The first two tasks mostly test logins, and the others stay connected.
-async fn log_in_repeatedly(world: Rc<World>, task: usize) {
+async fn log_in_repeatedly(world: Rc<OperationsRun>, task: usize) {
     while world.continues_after(100, 1_000).await {
         let (probe, user) = (world.probe(world.any_node()), world.below(USERS));
         let mut login = Login::current(&world, probe.node, &format!("login-{task}"), user);
@@ -127,9 +130,9 @@ async fn log_in_repeatedly(world: Rc<World>, task: usize) {
 }
 
 async fn stay_connected(
-    world: &World,
+    world: &OperationsRun,
     login: &Login,
-    opened: NodeProbe,
+    opened: NodeStateAtStart,
     connection: &mut Connection,
     rounds: u32,
 ) {
@@ -154,9 +157,9 @@ async fn stay_connected(
             (login.is_evicted(view), view.settings.users.get(&login.user).copied())
         };
         if world.certain(probe, &|view| login.is_evicted(view)) == Some(true) {
-            world.check(Case::ConnectionEnds, !is_open, &observed);
+            world.check(InvariantCase::ConnectionEnds, !is_open, &observed);
         } else if world.is_undisturbed(opened) && matches!(world.certain(opened, &access), Some((false, _))) {
-            world.check(Case::ConnectionStays, is_open, &observed);
+            world.check(InvariantCase::ConnectionStays, is_open, &observed);
         }
         if !is_open {
             return;
@@ -166,12 +169,12 @@ async fn stay_connected(
 
 /// Subscribes to a topic of this client, if necessary, and publishes to it. `None` if a response is missing.
 async fn use_topic(
-    world: &World,
+    world: &OperationsRun,
     login: &Login,
     node: usize,
     connection: &mut Connection,
     topic: usize,
-    subscribed: &mut Option<NodeProbe>,
+    subscribed: &mut Option<NodeStateAtStart>,
 ) -> Option<()> {
     let (probe, name) = (world.probe(node), format!("topic-{topic}/{}", login.client));
     let allows = |probe, action| world.certain(probe, &|view| view.allows(login.user, action, topic));
@@ -181,7 +184,7 @@ async fn use_topic(
         world.note(&observed);
         if let Some(expected) = allows(probe, action) {
             world.check(
-                if expected { Case::Allowed } else { Case::Denied },
+                if expected { InvariantCase::Allowed } else { InvariantCase::Denied },
                 is_allowed == expected,
                 &observed,
             );
@@ -200,18 +203,22 @@ async fn use_topic(
         let has_arrived = connection.received.drain(..).any(|message| message.payload == payload);
         world.log.borrow_mut().delivered += u64::from(has_arrived);
         if allows(probe, "subscribe") == Some(false) {
-            world.check(Case::Delivery, !has_arrived, &format!("node {node} delivers {name}"));
+            world.check(InvariantCase::Delivery, !has_arrived, &format!("node {node} delivers {name}"));
         } else if allows(since, "subscribe") == Some(true) && world.is_undisturbed(since) {
-            world.check(Case::Delivery, has_arrived, &format!("node {node} does not deliver {name}"));
+            world.check(
+                InvariantCase::Delivery,
+                has_arrived,
+                &format!("node {node} does not deliver {name}"),
+            );
         }
     }
     Some(())
 }
 
 /// Leaves a durable session of `user`, which must last exactly as long as the user.
-async fn keep_session(world: Rc<World>, user: usize) {
+async fn keep_session(world: Rc<OperationsRun>, user: usize) {
     let probe_all = || Vec::from_iter(world.members().into_iter().map(|node| world.probe(node)));
-    let exists = |probe: &NodeProbe| world.certain(*probe, &|view| view.password(user).is_some());
+    let exists = |probe: &NodeStateAtStart| world.certain(*probe, &|view| view.password(user).is_some());
     while world.continues_after(1_000, 3_000).await {
         let (mut created, probe) = (probe_all(), world.probe(world.any_node()));
         if exists(&probe) != Some(true) || !world.is_undisturbed(probe) {
@@ -245,9 +252,9 @@ async fn keep_session(world: Rc<World>, user: usize) {
             if !world.is_undisturbed(asked) {
                 continue;
             } else if created.iter().any(|probe| exists(probe) == Some(true)) {
-                world.check(Case::SessionKept, status == 200, &observed);
+                world.check(InvariantCase::SessionKept, status == 200, &observed);
             } else if is_due || status == 404 {
-                world.check(Case::SessionDeleted, status == 404, &observed);
+                world.check(InvariantCase::SessionDeleted, status == 404, &observed);
             }
             if status == 404 {
                 break;
@@ -260,7 +267,7 @@ async fn keep_session(world: Rc<World>, user: usize) {
     }
 }
 
-async fn use_certificates(world: Rc<World>) {
+async fn use_certificates(world: Rc<OperationsRun>) {
     let nets = Vec::from_iter((0..CERTIFICATES).map(|number| tls_net(&world, &format!("cert-{number}"))));
     while world.continues_after(500, 3_000).await {
         let (opened, number) = (world.probe(world.any_node()), world.below(CERTIFICATES));
@@ -274,10 +281,14 @@ async fn use_certificates(world: Rc<World>) {
         let mut probe = opened;
         for _ in 0..8 {
             if is_revoked(probe) == Some(true) {
-                world.check(Case::Revoked, connection.is_none(), &format!("node {node} serves {client}"));
+                world.check(
+                    InvariantCase::Revoked,
+                    connection.is_none(),
+                    &format!("node {node} serves {client}"),
+                );
             } else if is_revoked(opened) == Some(false) && world.is_undisturbed(opened) {
                 world.check(
-                    Case::ConnectionStays,
+                    InvariantCase::ConnectionStays,
                     connection.is_some(),
                     &format!("node {node} does not serve {client}"),
                 );
@@ -294,7 +305,7 @@ async fn use_certificates(world: Rc<World>) {
 }
 
 /// Checks the state of a random node that no single login shows.
-async fn check_nodes(world: Rc<World>) {
+async fn check_nodes(world: Rc<OperationsRun>) {
     while world.continues_after(500, 1_500).await {
         let node = world.any_node();
         check_token(&world, world.probe(node)).await;
@@ -309,20 +320,20 @@ async fn check_nodes(world: Rc<World>) {
     }
 }
 
-async fn check_token(world: &World, probe: NodeProbe) {
+async fn check_token(world: &OperationsRun, probe: NodeStateAtStart) {
     let token = world.between(0, 1);
     if let Some((status, _)) = http(probe.node, &files::token(token), "GET /api/v1/whoami", "json", &[]).await
         && let Some(current) = world.certain(probe, &|view| view.files.token)
     {
         world.check(
-            Case::Token,
+            InvariantCase::Token,
             (status == 200) == (token == current),
             &format!("node {} answers token {token} with {status}", probe.node),
         );
     }
 }
 
-async fn check_address_limit(world: &World, probe: NodeProbe) {
+async fn check_address_limit(world: &OperationsRun, probe: NodeStateAtStart) {
     let mut open = Vec::new();
     for number in 0..3 {
         open.extend(
@@ -333,7 +344,11 @@ async fn check_address_limit(world: &World, probe: NodeProbe) {
     if let Some(limit) = limit.filter(|_| world.is_undisturbed(probe)) {
         let observed =
             format!("node {} accepts {} of 3 connections at the limit {limit}", probe.node, open.len());
-        world.check(Case::AddressLimit, open.len() as u64 == if limit == 0 { 3 } else { limit }, &observed);
+        world.check(
+            InvariantCase::AddressLimit,
+            open.len() as u64 == if limit == 0 { 3 } else { limit },
+            &observed,
+        );
     }
     for connection in open {
         connection.close().await;
@@ -341,7 +356,7 @@ async fn check_address_limit(world: &World, probe: NodeProbe) {
 }
 
 /// Logs all users in at another node. The probed node must then admit them without a slow check.
-async fn check_cache(world: &Rc<World>, probe: NodeProbe) {
+async fn check_cache(world: &Rc<OperationsRun>, probe: NodeStateAtStart) {
     let (other, mut verified) = (world.probe(world.any_node()), Vec::new());
     for user in 0..USERS {
         let login = Login::current(world, other.node, "cache", user);
@@ -394,19 +409,19 @@ async fn check_cache(world: &Rc<World>, probe: NodeProbe) {
     {
         let others = world.traffic.borrow().logins[probe.node].0 - ended - own;
         world.check(
-            Case::CacheShared,
+            InvariantCase::CacheShared,
             after - before <= others,
             &format!("node {} has {} misses with {others} uncached logins", probe.node, after - before),
         );
     }
 }
 
-async fn check_destinations(world: &World, probe: NodeProbe) {
+async fn check_destinations(world: &OperationsRun, probe: NodeStateAtStart) {
     if let Some(listed) = get(probe.node, "/alerts/destinations").await
         && let Some(has_chat) = world.certain(probe, &|view| view.files.has_chat)
     {
         world.check(
-            Case::Listed,
+            InvariantCase::Listed,
             listed.to_string().contains("webhooks.slack") == has_chat,
             &format!("node {} lists {listed}", probe.node),
         );
@@ -414,7 +429,7 @@ async fn check_destinations(world: &World, probe: NodeProbe) {
 }
 
 /// Fetches the files for a new member, as `quorate join` does.
-async fn check_invitation(world: &World, probe: NodeProbe) {
+async fn check_invitation(world: &OperationsRun, probe: NodeStateAtStart) {
     let (expires_at_s, peers) = (u32::MAX.into(), address(probe.node, PEERS_PORT));
     let secret = Secret::from_bytes(files::SECRET).invitation(expires_at_s);
     let identity = Identity { cluster: "lab".to_owned(), node: INVITED, boot_epoch: expires_at_s, secret };
@@ -438,6 +453,10 @@ async fn check_invitation(world: &World, probe: NodeProbe) {
         let is_current = matches!(response, Ok(AdminResponse::JoinBundle(bundle))
             if bundle.passwords == Some(passwords)
                 && bundle.rules.lines().next().map(rules) == Some(rules(&config)));
-        world.check(Case::Invitation, is_current, &format!("node {} sends other files or none", probe.node));
+        world.check(
+            InvariantCase::Invitation,
+            is_current,
+            &format!("node {} sends other files or none", probe.node),
+        );
     }
 }

@@ -4,7 +4,7 @@ use super::client::{Connection, durable, login};
 use super::devices::SILENCE_MS;
 use super::files::{FAILED_LOGINS_MAX, RELAY};
 use super::topology::{MQTT_PORT, SETTLE_MS};
-use super::world::{World, pause};
+use super::world::{OperationsRun, pause};
 use broker_core::codec::packet::Ack;
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use std::fmt;
@@ -12,7 +12,7 @@ use std::rc::Rc;
 use tokio::task::spawn_local;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Certainty {
+pub(super) enum CauseCertainty {
     Absent,
     /// Some node can rightly see the cause.
     Possible,
@@ -20,32 +20,32 @@ pub(super) enum Certainty {
     Certain,
 }
 
-impl fmt::Display for Certainty {
+impl fmt::Display for CauseCertainty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Certainty::Absent => "absent",
-            Certainty::Possible => "possible",
-            Certainty::Certain => "certain",
+            CauseCertainty::Absent => "absent",
+            CauseCertainty::Possible => "possible",
+            CauseCertainty::Certain => "certain",
         })
     }
 }
 
-pub(super) fn start(world: &Rc<World>) {
+pub(super) fn start(world: &Rc<OperationsRun>) {
     spawn_local(fill_disks(world.clone()));
     spawn_local(get_stuck(world.clone()));
 }
 
 /// The current cause of each alert, by name and subject. An alert that is not listed has none.
-pub(super) fn sample(world: &World) -> Vec<(String, Certainty)> {
+pub(super) fn sample(world: &OperationsRun) -> Vec<(String, CauseCertainty)> {
     let (topology, traffic, now) = (world.topology.borrow(), world.traffic.borrow(), world.now());
     let mut causes = Vec::new();
     let mut add = |alert: &str, is_possible: bool, is_certain: bool| {
         let cause = if is_certain {
-            Certainty::Certain
+            CauseCertainty::Certain
         } else if is_possible {
-            Certainty::Possible
+            CauseCertainty::Possible
         } else {
-            Certainty::Absent
+            CauseCertainty::Absent
         };
         causes.push((alert.to_owned(), cause));
     };
@@ -133,7 +133,7 @@ pub(super) fn sample(world: &World) -> Vec<(String, Certainty)> {
     causes
 }
 
-async fn fill_disks(world: Rc<World>) {
+async fn fill_disks(world: Rc<OperationsRun>) {
     while world.continues_after(2_000, 25_000).await {
         let node = world.pick(&[1, world.any_node()]);
         world.note(&format!("the disk of node {node} is nearly full"));
@@ -146,7 +146,7 @@ async fn fill_disks(world: Rc<World>) {
 }
 
 /// A client that closes its connections on one message, and much later acknowledges it.
-async fn get_stuck(world: Rc<World>) {
+async fn get_stuck(world: Rc<OperationsRun>) {
     let visit = async |acknowledges: bool| {
         pause(1_000).await;
         let mut connection =

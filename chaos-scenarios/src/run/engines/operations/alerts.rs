@@ -1,11 +1,11 @@
 //! Compares the notifications that the webhooks receive with the causes of the alerts.
 
-use super::alert_causes::{self, Certainty};
-use super::cases::Case;
+use super::alert_causes::{self, CauseCertainty};
+use super::cases::InvariantCase;
 use super::client::{get, items};
 use super::files::RELAY;
 use super::webhook::{self, FILE, FLAKY, STEADY, TEMPORARY, WebhookPost};
-use super::world::{NodeProbe, World, pause};
+use super::world::{NodeStateAtStart, OperationsRun, pause};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -45,16 +45,16 @@ fn timing(alert: &str) -> AlertTiming {
 }
 
 struct AlertChecker {
-    world: Rc<World>,
+    world: Rc<OperationsRun>,
     /// The changes of each alert's cause, with their times.
-    causes: BTreeMap<String, Vec<(u64, Certainty)>>,
+    causes: BTreeMap<String, Vec<(u64, CauseCertainty)>>,
     /// Recent probes of all members, oldest first.
-    probes: Vec<NodeProbe>,
+    probes: Vec<NodeStateAtStart>,
     /// The destination, the alert and the start of each period of its cause that has been counted as a case.
     counted: BTreeSet<(&'static str, String, u64)>,
 }
 
-pub(super) async fn run(world: Rc<World>) {
+pub(super) async fn run(world: Rc<OperationsRun>) {
     let mut judge = AlertChecker {
         world: world.clone(),
         causes: BTreeMap::new(),
@@ -88,10 +88,11 @@ impl AlertChecker {
     fn sample(&mut self) {
         let (world, now) = (&self.world, self.world.now());
         let mut current: BTreeMap<_, _> =
-            self.causes.keys().map(|alert| (alert.clone(), Certainty::Absent)).collect();
+            self.causes.keys().map(|alert| (alert.clone(), CauseCertainty::Absent)).collect();
         current.extend(alert_causes::sample(world));
         for (alert, cause) in current {
-            let changes = self.causes.entry(alert.clone()).or_insert_with(|| vec![(0, Certainty::Absent)]);
+            let changes =
+                self.causes.entry(alert.clone()).or_insert_with(|| vec![(0, CauseCertainty::Absent)]);
             if changes.last().is_some_and(|(_, last)| *last != cause) {
                 world.note(&format!("the cause of {alert} is {cause}"));
                 changes.push((now, cause));
@@ -102,8 +103,8 @@ impl AlertChecker {
     }
 
     /// Whether the cause of `alert` was `cause` during the whole `length` before `until`.
-    fn was_always(&self, alert: &str, cause: Certainty, until: u64, length: u64) -> bool {
-        let Some(changes) = self.causes.get(alert) else { return cause == Certainty::Absent };
+    fn was_always(&self, alert: &str, cause: CauseCertainty, until: u64, length: u64) -> bool {
+        let Some(changes) = self.causes.get(alert) else { return cause == CauseCertainty::Absent };
         changes
             .iter()
             .rfind(|(at, _)| *at <= until + SAMPLE_MS)
@@ -129,7 +130,7 @@ impl AlertChecker {
         );
         if destination == TEMPORARY {
             return world.check(
-                Case::Destination,
+                InvariantCase::Destination,
                 self.has_temporary(*node) != Some(false),
                 &format!("{observed}, after its removal"),
             );
@@ -144,7 +145,7 @@ impl AlertChecker {
             let own = |name| accepted(name).filter(|other| other.has_source_of(post));
             let expected = own(STEADY).nth(own(FLAKY).count());
             return world.check(
-                Case::Destination,
+                InvariantCase::Destination,
                 expected.is_none_or(|other| other.is_active == *is_active),
                 &observed,
             );
@@ -161,12 +162,16 @@ impl AlertChecker {
         if *is_active {
             let lacks_cause = [*at, at.saturating_sub(fire)]
                 .into_iter()
-                .any(|at| self.was_always(alert, Certainty::Absent, at, lag));
-            world.check(Case::Fired, !lacks_cause, &observed);
+                .any(|at| self.was_always(alert, CauseCertainty::Absent, at, lag));
+            world.check(InvariantCase::Fired, !lacks_cause, &observed);
         } else if is_calm {
-            let has_cause =
-                self.was_always(alert, Certainty::Certain, at.saturating_sub(resolve), lag + EVALUATION_MS);
-            world.check(Case::Resolved, !has_cause, &observed);
+            let has_cause = self.was_always(
+                alert,
+                CauseCertainty::Certain,
+                at.saturating_sub(resolve),
+                lag + EVALUATION_MS,
+            );
+            world.check(InvariantCase::Resolved, !has_cause, &observed);
         }
         // A node's own alert keeps its start across a restart, if the node had the time to save it.
         if let Some(previous) = previous.filter(|previous| previous.is_active && previous.node == *node)
@@ -175,7 +180,7 @@ impl AlertChecker {
             && !world.topology.borrow().hosts[*node].crashes.iter().any(|at| at.abs_diff(previous.at) < 1_000)
         {
             world.check(
-                Case::Once,
+                InvariantCase::Once,
                 post.since_ms == previous.since_ms,
                 &format!("{observed}, with another start"),
             );
@@ -188,10 +193,15 @@ impl AlertChecker {
             .into_iter()
             .flatten()
             .enumerate()
-            .filter(|(_, (_, cause))| *cause == Certainty::Absent)
+            .filter(|(_, (_, cause))| *cause == CauseCertainty::Absent)
             .filter_map(absent_until)
             .filter(|began| {
-                self.was_always(alert, Certainty::Absent, began.saturating_sub(2 * SAMPLE_MS), resolve + lag)
+                self.was_always(
+                    alert,
+                    CauseCertainty::Absent,
+                    began.saturating_sub(2 * SAMPLE_MS),
+                    resolve + lag,
+                )
             })
             .last()
             .unwrap_or(0);
@@ -214,7 +224,7 @@ impl AlertChecker {
             || changed_at + INHERITED_MS < began
             || (changed_at <= began && alert.starts_with("node_down"))
         {
-            world.check(Case::Once, !is_repeated, &format!("{observed} again"));
+            world.check(InvariantCase::Once, !is_repeated, &format!("{observed} again"));
         }
     }
 
@@ -225,7 +235,7 @@ impl AlertChecker {
             let holds = next.is_some_and(|next| {
                 next.is_active == post.is_active && (due - 50..=due + QUEUE_MS).contains(&next.at)
             });
-            self.world.check(Case::Retried, holds, &format!("{post:?} is followed by {next:?}"));
+            self.world.check(InvariantCase::Retried, holds, &format!("{post:?} is followed by {next:?}"));
         }
     }
 
@@ -320,8 +330,8 @@ impl AlertChecker {
                 .filter(|post| post.alert == *alert && post.at + 60_000 > since)
                 .all(|post| self.is_sender_running(post) && last.is_none_or(|last| last.has_source_of(post)));
             let is_resent = match alert.starts_with("topic_silent") {
-                true => cause == Certainty::Certain && last.is_none_or(|last| last.at < since),
-                false => cause == Certainty::Absent,
+                true => cause == CauseCertainty::Certain && last.is_none_or(|last| last.at < since),
+                false => cause == CauseCertainty::Absent,
             };
             if is_delayed || (destination == FLAKY && !has_one_sender && !is_resent) {
                 continue;
@@ -331,20 +341,24 @@ impl AlertChecker {
                 + EVALUATION_MS
                 + if is_relayed { 2 * EVALUATION_MS } else { 0 };
             let case = match (cause, last) {
-                (Certainty::Certain, _) => {
+                (CauseCertainty::Certain, _) => {
                     let Some(firing_due) = self.firing_due(alert, &all, due + fire) else { continue };
                     due = firing_due;
-                    Case::Active
+                    InvariantCase::Active
                 }
                 // A removed destination misses the resolution.
-                (Certainty::Absent, Some(last)) if destination != TEMPORARY => {
+                (CauseCertainty::Absent, Some(last)) if destination != TEMPORARY => {
                     let Some(handover) = self.handover_time(last, since) else { continue };
                     due += resolve.max(handover);
-                    if self.is_sender_running(last) { Case::Inactive } else { Case::Inherited }
+                    if self.is_sender_running(last) {
+                        InvariantCase::Inactive
+                    } else {
+                        InvariantCase::Inherited
+                    }
                 }
                 _ => continue,
             };
-            let holds = last.is_some_and(|last| last.is_active) == (case == Case::Active);
+            let holds = last.is_some_and(|last| last.is_active) == (case == InvariantCase::Active);
             if now >= due && (self.counted.insert((destination, alert.clone(), since)) || !holds) {
                 world.check(
                     case,
@@ -360,7 +374,7 @@ impl AlertChecker {
 }
 
 /// Checks that the history lists the notifications, except those that a crash or a wipe can have lost.
-pub(super) async fn check_history(world: &World) {
+pub(super) async fn check_history(world: &OperationsRun) {
     let posts = world.webhook.borrow().posts.clone();
     let listed = get(world.any_node(), "/alerts/history?limit=1000").await.unwrap_or_default();
     let mut records = Vec::from_iter(
@@ -387,7 +401,7 @@ pub(super) async fn check_history(world: &World) {
             let wanted = (Some(host.id.into()), (post.alert.clone(), post.is_active));
             let found =
                 records.iter().position(|record| *record == wanted).map(|index| records.swap_remove(index));
-            world.check(Case::History, found.is_some(), &format!("it lacks {post:?}"));
+            world.check(InvariantCase::History, found.is_some(), &format!("it lacks {post:?}"));
         }
     }
 }

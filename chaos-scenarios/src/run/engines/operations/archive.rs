@@ -1,11 +1,11 @@
 //! Meters whose readings the cluster archives, and exports at random nodes, which the outcome ledger judges.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{Connection, api, get, http, items, login};
 use super::files::{self, ADMIN_TOKEN};
 use super::host::EPOCH_MS;
 use super::topology::{FOUNDERS, JOINER, MQTT_PORT, SETTLE_MS};
-use super::world::{World, pause};
+use super::world::{OperationsRun, pause};
 use broker_core::codec::packet::Publish;
 use quorate_ledger::{ArrivalOrder, SequenceTracker};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ const LATE: usize = 3;
 const RECOVERY_MS: u64 = 2_500;
 
 pub(super) struct ArchiveWorkload {
-    world: Rc<World>,
+    world: Rc<OperationsRun>,
     /// The number of readings that each meter has sent. It sends each one once.
     sent: RefCell<[u64; TOPICS.len()]>,
     /// The readings that were sent after their filter was added, and were acknowledged.
@@ -34,7 +34,7 @@ pub(super) struct ArchiveWorkload {
 
 impl ArchiveWorkload {
     /// Starts the tasks, in every other run.
-    pub(super) fn start(world: &Rc<World>) -> Option<Rc<Self>> {
+    pub(super) fn start(world: &Rc<OperationsRun>) -> Option<Rc<Self>> {
         let workload = world.has("archive").then(|| ArchiveWorkload {
             world: world.clone(),
             sent: RefCell::default(),
@@ -198,7 +198,7 @@ impl ArchiveWorkload {
             let is_answered = matches!(answer, Some((200, _)));
             let observed =
                 if is_answered { String::new() } else { format!("node {node} answers {answer:?}") };
-            world.check(Case::Answered, is_answered, &observed);
+            world.check(InvariantCase::Answered, is_answered, &observed);
         }
         let (_, body) = response.filter(|(status, _)| *status == 200)?;
         let (mut received, mut faults) = (TOPICS.map(|_| SequenceTracker::default()), Vec::new());
@@ -223,13 +223,13 @@ impl ArchiveWorkload {
         world
             .note(&format!("node {node} exports {} readings", body.split(|byte| *byte == b'\n').count() - 1));
         world.check(
-            Case::Exported,
+            InvariantCase::Exported,
             faults.is_empty(),
             &format!("that of node {node} {}", faults.join(", and ")),
         );
         if self.deleted_at.get().is_some_and(|at| at <= probe.at) {
             let observed = format!("node {node} exports readings of {}", TOPICS[DELETED]);
-            world.check(Case::Deleted, received[DELETED].end() == 0, &observed);
+            world.check(InvariantCase::Deleted, received[DELETED].end() == 0, &observed);
         }
         Some(body)
     }
@@ -240,7 +240,7 @@ impl ArchiveWorkload {
         for node in world.members() {
             exports.push(self.audit(node).await);
             world.check(
-                Case::CopiesEqual,
+                InvariantCase::CopiesEqual,
                 exports.last() == exports.first(),
                 &format!("the export of node {node} differs"),
             );
@@ -253,7 +253,7 @@ impl ArchiveWorkload {
         };
         let observed = format!("an export has {rows} readings, and the copies are {}", status["copies"]);
         world.check(
-            Case::CopiesEqual,
+            InvariantCase::CopiesEqual,
             items(&status["copies"]).iter().filter(is_whole).count() == 3,
             &observed,
         );

@@ -1,10 +1,10 @@
 //! A fleet of clients that crowd onto one node, and the checks of their moves.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{Connection, api, durable, get, items, login};
 use super::files::{AUTOMATIC_BALANCING, MOVES_PER_SECOND_MAX};
 use super::topology::{JOINER, MQTT_PORT, address};
-use super::world::{World, pause};
+use super::world::{OperationsRun, pause};
 use broker_core::TopicName;
 use broker_core::codec::packet::{Will, WillProperties};
 use broker_core::codec::{Packet, QoS};
@@ -53,12 +53,12 @@ struct ClientMove {
 }
 
 pub(super) struct ClientFleet {
-    world: Rc<World>,
+    world: Rc<OperationsRun>,
     moves: RefCell<Vec<ClientMove>>,
 }
 
 impl ClientFleet {
-    pub(super) fn start(world: &Rc<World>) -> Rc<Self> {
+    pub(super) fn start(world: &Rc<OperationsRun>) -> Rc<Self> {
         let (fleet, home) =
             (Rc::new(ClientFleet { world: world.clone(), moves: RefCell::default() }), world.any_node());
         let kinds = [
@@ -168,7 +168,7 @@ impl ClientFleet {
         world.note(&observed);
         let objection = objections.into_iter().find_map(|(applies, why)| applies.then_some(why));
         world.check(
-            Case::Moved,
+            InvariantCase::Moved,
             objection.is_none(),
             &format!("{observed}, although {}", objection.unwrap_or_default()),
         );
@@ -198,7 +198,7 @@ impl ClientFleet {
         let late_moves = self.moves.borrow().len() - moves;
         let holds = fewest > 0 && late_moves == 0 && !world.members().into_iter().any(is_overloaded);
         world.check(
-            Case::Balanced,
+            InvariantCase::Balanced,
             holds,
             &format!("the nodes have {counts:?} clients, after {late_moves} late moves"),
         );

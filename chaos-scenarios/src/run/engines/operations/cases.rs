@@ -4,25 +4,25 @@ macro_rules! cases {
     ($($number:literal $invariant:literal { $($case:ident $minimum:literal $statement:literal,)* })*) => {
         /// One statement of an invariant.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Case {
+        pub enum InvariantCase {
             $($(#[doc = $statement] $case,)*)*
         }
 
-        impl Case {
+        impl InvariantCase {
             /// All cases, each with the number of times that an average run must judge it.
-            pub const MINIMUMS: &[(Case, u32)] = &[$($((Case::$case, $minimum),)*)*];
+            pub const MINIMUMS: &[(InvariantCase, u32)] = &[$($((InvariantCase::$case, $minimum),)*)*];
 
             /// The name of this case among the coverage points of a run.
             pub fn statement(self) -> &'static str {
                 match self {
-                    $($(Case::$case => $statement,)*)*
+                    $($(InvariantCase::$case => $statement,)*)*
                 }
             }
 
             /// The number and the name of the invariant.
             pub(super) fn invariant(self) -> (u8, &'static str) {
                 match self {
-                    $($(Case::$case)|* => ($number, $invariant),)*
+                    $($(InvariantCase::$case)|* => ($number, $invariant),)*
                 }
             }
         }

@@ -3,7 +3,7 @@
 use super::files::{self, ADMIN_TOKEN};
 use super::model::NodeFiles;
 use super::topology::{HTTP_PORT, address};
-use super::world::World;
+use super::world::OperationsRun;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
@@ -34,7 +34,7 @@ async fn dial(node: usize, port: u16) -> Option<Box<dyn SimSocket>> {
 }
 
 /// A network whose connections use TLS with this client certificate.
-pub(super) fn tls_net(world: &World, certificate: &str) -> ProductionNet {
+pub(super) fn tls_net(world: &OperationsRun, certificate: &str) -> ProductionNet {
     let text = files::configuration(world, 1, &NodeFiles::default(), certificate, true);
     let config =
         ConfigSource::from_text("client.toml".as_ref(), text).parse().expect("the configuration is valid");
@@ -100,12 +100,17 @@ pub(super) struct Connection {
 pub(super) type ConnectAttempt = Result<Connection, Option<ReasonCode>>;
 
 impl Connection {
-    pub(super) async fn open(world: &World, node: usize, port: u16, connect: Connect) -> ConnectAttempt {
+    pub(super) async fn open(
+        world: &OperationsRun,
+        node: usize,
+        port: u16,
+        connect: Connect,
+    ) -> ConnectAttempt {
         Self::over(world, node, dial(node, port).await.ok_or(None)?, connect).await
     }
 
     pub(super) async fn over(
-        world: &World,
+        world: &OperationsRun,
         node: usize,
         stream: Box<dyn SimSocket>,
         connect: Connect,
@@ -174,12 +179,12 @@ impl Connection {
     }
 
     /// Whether the message is authorized. `None` after any other failure.
-    pub(super) async fn publish(&mut self, world: &World, topic: &str, retain: bool) -> Option<bool> {
+    pub(super) async fn publish(&mut self, world: &OperationsRun, topic: &str, retain: bool) -> Option<bool> {
         self.send(world, Publish { retain, ..Publish::new(topic, world.now().to_string()) }).await
     }
 
     /// Like [`Self::publish`], for any message. It is sent with QoS 1.
-    pub(super) async fn send(&mut self, world: &World, message: Publish) -> Option<bool> {
+    pub(super) async fn send(&mut self, world: &OperationsRun, message: Publish) -> Option<bool> {
         world.log.borrow_mut().published += 1;
         let publish = Publish { qos: QoS::AtLeastOnce, id: PacketId::new(1), ..message };
         let Packet::PubAck(ack) = self.request(Packet::Publish(publish)).await? else { return None };

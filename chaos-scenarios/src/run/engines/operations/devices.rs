@@ -1,9 +1,9 @@
 //! Sensors that publish, move and fall silent, and the comparison of their records with the truth.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{Connection, get, items, login};
 use super::topology::MQTT_PORT;
-use super::world::{NodeProbe, World, pause};
+use super::world::{NodeStateAtStart, OperationsRun, pause};
 use broker_core::codec::packet::Publish;
 use serde_json::Value;
 use std::cell::RefCell;
@@ -34,7 +34,7 @@ struct ExpectedDevice {
 
 type ExpectedDevices = Rc<RefCell<BTreeMap<String, ExpectedDevice>>>;
 
-pub(super) fn start(world: &Rc<World>) {
+pub(super) fn start(world: &Rc<OperationsRun>) {
     let devices = ExpectedDevices::default();
     for number in 0..3 {
         spawn_local(sensor(world.clone(), devices.clone(), number));
@@ -43,7 +43,7 @@ pub(super) fn start(world: &Rc<World>) {
 }
 
 /// Publishes to one watched topic. Each connection has a new client identifier, and thus its own record.
-async fn sensor(world: Rc<World>, devices: ExpectedDevices, number: usize) {
+async fn sensor(world: Rc<OperationsRun>, devices: ExpectedDevices, number: usize) {
     let topic = format!("sensor/{number}");
     for serial in 0.. {
         while world.are_sensors_offline.get() {
@@ -93,7 +93,7 @@ async fn sensor(world: Rc<World>, devices: ExpectedDevices, number: usize) {
 }
 
 /// Deletes the stale value of a silent sensor. That is no reading, so the cause of its alert remains.
-async fn delete_retained(world: &World, topic: &str) {
+async fn delete_retained(world: &OperationsRun, topic: &str) {
     let connect = login("cleanup", "device", 0);
     let Ok(mut connection) = Connection::open(world, world.any_node(), MQTT_PORT, connect).await else {
         return;
@@ -104,7 +104,7 @@ async fn delete_retained(world: &World, topic: &str) {
     connection.close().await;
 }
 
-async fn check_records(world: Rc<World>, devices: ExpectedDevices) {
+async fn check_records(world: Rc<OperationsRun>, devices: ExpectedDevices) {
     loop {
         // Queries are rare, because each one also makes its node copy the records.
         for _ in 0..world.between(4, 12) {
@@ -156,7 +156,11 @@ async fn check_records(world: Rc<World>, devices: ExpectedDevices) {
             let ExpectedDevice { node, acknowledged, closed_at, .. } = after;
             let truth =
                 format!("{client} ({acknowledged} messages at node {node}, closed at {closed_at:?} ms)");
-            world.check(Case::DeviceRecord, holds, &format!("node {} lists {truth} as {record}", probe.node));
+            world.check(
+                InvariantCase::DeviceRecord,
+                holds,
+                &format!("node {} lists {truth} as {record}", probe.node),
+            );
         }
     }
 }
@@ -164,8 +168,8 @@ async fn check_records(world: Rc<World>, devices: ExpectedDevices) {
 /// Checks that another node knows as much about the last devices of a lost node as the one that has
 /// `listed` them.
 async fn compare_survivors(
-    world: &World,
-    probe: NodeProbe,
+    world: &OperationsRun,
+    probe: NodeStateAtStart,
     listed: &Value,
     devices: &BTreeMap<String, ExpectedDevice>,
 ) {
@@ -188,7 +192,7 @@ async fn compare_survivors(
                         .map(|record| &record["published"])
                 });
                 world.check(
-                    Case::Survivors,
+                    InvariantCase::Survivors,
                     counts[0] == counts[1],
                     &format!("nodes {} and {node} count {counts:?} messages of {client}", probe.node),
                 );
@@ -197,7 +201,7 @@ async fn compare_survivors(
     }
 }
 
-fn note_copies(world: &World, device: &mut ExpectedDevice) {
+fn note_copies(world: &OperationsRun, device: &mut ExpectedDevice) {
     let topology = world.topology.borrow();
     let Some(closed_at) = device.closed_at else { return };
     if device.copies.is_none()

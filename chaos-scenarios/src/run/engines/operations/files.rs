@@ -5,7 +5,7 @@ use super::topology::{
     FOUNDERS, GUEST_PORT, HTTP_PORT, JOINER, MQTT_PORT, NAT_PORT, PEERS_PORT, TLS_PORT, address,
 };
 use super::webhook;
-use super::world::World;
+use super::world::OperationsRun;
 use quorate_node::auth::Passwords;
 use quorate_node::certs::{CertsArgs, DAYS, issue};
 use std::fs;
@@ -23,7 +23,7 @@ pub(super) const RELAY: &str = "relay";
 /// The option of a run that balances clients without the operator.
 pub(super) const AUTOMATIC_BALANCING: &str = "automatic balancing";
 
-pub(super) fn path(world: &World, node: usize, name: &str) -> PathBuf {
+pub(super) fn path(world: &OperationsRun, node: usize, name: &str) -> PathBuf {
     world.folder.path().join(format!("{node}-{name}"))
 }
 
@@ -31,7 +31,7 @@ pub(super) fn token(number: u64) -> String {
     format!("the-monitoring-token-{number}")
 }
 
-pub(super) fn issue_certificates(world: &World) {
+pub(super) fn issue_certificates(world: &OperationsRun) {
     let node =
         (1..=JOINER).fold("node".to_owned(), |names, node| format!("{names},{}", address(node, 0).ip()));
     let names = (0..CERTIFICATES).map(|number| format!("cert-{number}")).chain([node]).collect();
@@ -39,11 +39,11 @@ pub(super) fn issue_certificates(world: &World) {
         .expect("the names are valid");
 }
 
-pub(super) fn write_one(world: &World, node: usize, name: &str, text: &str) {
+pub(super) fn write_one(world: &OperationsRun, node: usize, name: &str, text: &str) {
     fs::write(path(world, node, name), text).expect("the temporary directory is writable");
 }
 
-pub(super) fn write(world: &World, node: usize, files: &NodeFiles) {
+pub(super) fn write(world: &OperationsRun, node: usize, files: &NodeFiles) {
     write_one(world, node, "quorate.toml", &configuration(world, node, files, "node", world.has(MEMBER_TLS)));
     write_one(world, node, "passwords", &passwords(world, files));
     write_one(world, node, "token", &token(files.token));
@@ -51,20 +51,20 @@ pub(super) fn write(world: &World, node: usize, files: &NodeFiles) {
     write_one(world, node, "secret", SECRET);
 }
 
-pub(super) fn hash(world: &World, password: u64) -> String {
+pub(super) fn hash(world: &OperationsRun, password: u64) -> String {
     let hash = || Passwords::hash(password.to_string().as_bytes(), false).expect("a password can be hashed");
     world.hashes.borrow_mut().entry(password).or_insert_with(hash).clone()
 }
 
 /// The password file. The user `device` never changes, and may do everything.
-pub(super) fn passwords(world: &World, files: &NodeFiles) -> String {
+pub(super) fn passwords(world: &OperationsRun, files: &NodeFiles) -> String {
     let users =
         files.users.iter().map(|(user, password)| format!("user-{user}:{}\n", hash(world, *password)));
     users.chain([format!("device:{}\n", hash(world, 0))]).collect()
 }
 
 pub(super) fn configuration(
-    world: &World,
+    world: &OperationsRun,
     node: usize,
     files: &NodeFiles,
     certificate: &str,

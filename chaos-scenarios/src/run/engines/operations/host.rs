@@ -1,10 +1,10 @@
 //! The simulated host under `quorate serve`, on any simulator's network.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::files;
 use super::topology::client_address;
 use super::webhook::{self, WebhookPost};
-use super::world::{SimulatorCommand, World};
+use super::world::{OperationsRun, SimulatorCommand};
 use quorate_node::node::run::ShutdownSignal;
 use quorate_node::simulation::{DISK_BYTES, NetFuture, SimListener, SimSocket, VirtualHost};
 use quorate_node::transport::{Listener, Net, Stream};
@@ -19,7 +19,7 @@ use std::time::Duration;
 pub(super) const EPOCH_MS: u64 = 1_800_000_000_000;
 
 pub(super) struct SimulatedHost<N> {
-    pub(super) world: Rc<World>,
+    pub(super) world: Rc<OperationsRun>,
     pub(super) net: N,
     /// Returns the number of the host whose task is running.
     pub(super) current: Box<dyn Fn() -> usize>,
@@ -104,19 +104,19 @@ impl<L: Listener<Stream: Stream>> SimListener for SimulatedListener<L> {
 }
 
 /// Runs the process of `node`, if it has been started, and then waits for the simulator to drop its tasks.
-pub(super) async fn process(world: Rc<World>, node: usize) {
+pub(super) async fn process(world: Rc<OperationsRun>, node: usize) {
     if world.topology.borrow().hosts[node].is_up {
         let args =
             ServeArgs { config: Some(files::path(&world, node, "quorate.toml")), ..ServeArgs::default() };
         let result = run_simulated(args, Box::new(StopRequest(world.clone(), node))).await;
-        world.check(Case::Lifecycle, result.is_ok(), &format!("node {node} exits with {result:?}"));
+        world.check(InvariantCase::Lifecycle, result.is_ok(), &format!("node {node} exits with {result:?}"));
         world.topology.borrow_mut().hosts[node].is_up = false;
         world.commands.borrow_mut().push(SimulatorCommand::Kill(node));
     }
     std::future::pending::<()>().await;
 }
 
-struct StopRequest(Rc<World>, usize);
+struct StopRequest(Rc<OperationsRun>, usize);
 
 impl ShutdownSignal for StopRequest {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<&'static str> {

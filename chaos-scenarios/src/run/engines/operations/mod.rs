@@ -24,7 +24,7 @@ mod topology;
 mod webhook;
 mod world;
 
-pub use cases::Case;
+pub use cases::InvariantCase;
 
 use super::subprocess::RunReport;
 use super::{Engine, panics};
@@ -34,7 +34,7 @@ use sim::TraceHash;
 use sim::scenario::Scenario;
 use std::rc::Rc;
 use tokio::task::spawn_local;
-use world::{World, pause};
+use world::{OperationsRun, pause};
 
 /// Names the runs for `chaos run` and `chaos replay`. Its [`Scenario`] only describes the founding cluster,
 /// because the workloads draw their operations as they go.
@@ -67,13 +67,13 @@ pub(crate) fn check_engine(scenario: &str, engine: Engine) -> Result<(), String>
 }
 
 /// Runs `seed` until its end or its first violation. The coverage points of the trial count the judged
-/// [`Case`]s.
+/// [`InvariantCase`]s.
 ///
 /// # Panics
 /// If the temporary directory is not writable.
 pub fn run(seed: u64) -> RunReport {
     panics::install_hook();
-    let world = Rc::new(World::new(seed));
+    let world = Rc::new(OperationsRun::new(seed));
     let crash = simulator::run(&world, drive);
     // Abandoned tasks can still hold the world.
     std::fs::remove_dir_all(world.folder.path()).expect("the temporary directory is writable");
@@ -94,7 +94,7 @@ pub fn run(seed: u64) -> RunReport {
 }
 
 /// The main task on the host of the clients.
-async fn drive(world: Rc<World>) {
+async fn drive(world: Rc<OperationsRun>) {
     files::issue_certificates(&world);
     topology::FOUNDERS.for_each(|node| nemesis::start(&world, node));
     operator::set_up(&world).await;

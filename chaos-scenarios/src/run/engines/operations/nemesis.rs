@@ -1,10 +1,10 @@
 //! Crashes, restarts, partitions, wipes and adds nodes.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{get, http, items};
 use super::files::{self, ADMIN_TOKEN};
 use super::topology::{JOINER, PEERS_PORT, SETTLE_MS, address};
-use super::world::{SimulatorCommand, World, node_list, pause};
+use super::world::{OperationsRun, SimulatorCommand, node_list, pause};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Member, MemberChange};
 use quorate_common::config::REJOIN_ID_STEP;
@@ -35,7 +35,7 @@ enum Fault {
 }
 
 /// Injects faults until `end`, and heals each. It draws without replacement, so a run has most kinds.
-pub(super) async fn run(world: &World, end: u64) {
+pub(super) async fn run(world: &OperationsRun, end: u64) {
     use Fault::{BreakLink, Crash, CrashMajority, Isolate, Join, RestartAll, StepClock, Stop, Wipe};
     let mut faults = Vec::new();
     pause(2 * SETTLE_MS).await;
@@ -64,18 +64,18 @@ pub(super) async fn run(world: &World, end: u64) {
 }
 
 /// Restarts some members, so that the causes of their alerts end while they are down.
-pub(super) async fn restart_some(world: &World) {
+pub(super) async fn restart_some(world: &OperationsRun) {
     let nodes = Vec::from_iter(world.members().into_iter().filter(|_| !world.one_in(3)));
     outage(world, &nodes, world.one_in(2), 1_000).await;
 }
 
 /// Either too short for an alert, or long enough that one is due.
-fn duration(world: &World) -> u64 {
+fn duration(world: &OperationsRun) -> u64 {
     if world.one_in(3) { world.between(500, 6_000) } else { world.between(18_000, 36_000) }
 }
 
 /// The usual reporter of alerts, a random node, or one in the middle of a change or a notification.
-async fn victim(world: &World) -> usize {
+async fn victim(world: &OperationsRun) -> usize {
     world.busy_node.take();
     for _ in 0..world.pick(&[0, 250]) {
         pause(20).await;
@@ -87,7 +87,7 @@ async fn victim(world: &World) -> usize {
     world.pick(&[1, world.any_node()])
 }
 
-async fn inject(world: &World, fault: Fault, node: usize) {
+async fn inject(world: &OperationsRun, fault: Fault, node: usize) {
     let members = world.members();
     let others = Vec::from_iter(members.iter().copied().filter(|other| *other != node));
     match fault {
@@ -129,16 +129,16 @@ async fn inject(world: &World, fault: Fault, node: usize) {
     }
 }
 
-fn record(world: &World, fault: &'static str, node: usize) {
+fn record(world: &OperationsRun, fault: &'static str, node: usize) {
     world.note(&format!("fault: {fault}, node {node}"));
     *world.log.borrow_mut().faults.entry(fault).or_default() += 1;
 }
 
-fn disturb(world: &World) {
+fn disturb(world: &OperationsRun) {
     world.topology.borrow_mut().changed_at = world.now();
 }
 
-pub(super) fn start(world: &World, node: usize) {
+pub(super) fn start(world: &OperationsRun, node: usize) {
     world.note(&format!("fault ends: node {node} starts"));
     disturb(world);
     let (model, host) = (&mut *world.model.borrow_mut(), &mut world.topology.borrow_mut().hosts[node]);
@@ -149,7 +149,7 @@ pub(super) fn start(world: &World, node: usize) {
     world.commands.borrow_mut().push(SimulatorCommand::Start(node));
 }
 
-fn stop(world: &World, node: usize, is_crash: bool) {
+fn stop(world: &OperationsRun, node: usize, is_crash: bool) {
     record(world, if is_crash { "kill" } else { "graceful stop" }, node);
     disturb(world);
     let host = &mut world.topology.borrow_mut().hosts[node];
@@ -164,7 +164,7 @@ fn stop(world: &World, node: usize, is_crash: bool) {
     }
 }
 
-async fn outage(world: &World, nodes: &[usize], is_crash: bool, lasts_ms: u64) {
+async fn outage(world: &OperationsRun, nodes: &[usize], is_crash: bool, lasts_ms: u64) {
     // A query makes one member copy the latest records, so the survivors differ.
     if let Some(survivor) = world.members().into_iter().find(|node| !nodes.contains(node))
         && is_crash
@@ -186,7 +186,7 @@ async fn outage(world: &World, nodes: &[usize], is_crash: bool, lasts_ms: u64) {
     }
 }
 
-async fn partition(world: &World, node: usize, others: &[usize]) {
+async fn partition(world: &OperationsRun, node: usize, others: &[usize]) {
     record(world, if others.len() > 1 { "isolation" } else { "broken link" }, node);
     world.note(&format!("fault: node {node} loses its links to nodes {}", node_list(others)));
     disturb(world);
@@ -203,7 +203,7 @@ async fn partition(world: &World, node: usize, others: &[usize]) {
     world.commands.borrow_mut().extend(others.iter().map(|other| SimulatorCommand::Repair(node, *other)));
 }
 
-async fn join(world: &World) {
+async fn join(world: &OperationsRun) {
     record(world, "join", JOINER);
     let committed = world.model.borrow().committed;
     world.model.borrow_mut().confirm(JOINER, committed);
@@ -221,7 +221,7 @@ async fn join(world: &World) {
 }
 
 /// Restarts `node` with an empty data directory, so that it rejoins under a new ID.
-async fn wipe(world: &World, node: usize) {
+async fn wipe(world: &OperationsRun, node: usize) {
     pause(SETTLE_MS.saturating_sub(world.stable_ms())).await;
     stop(world, node, true);
     pause(world.between(500, 3_000)).await;
@@ -235,7 +235,7 @@ async fn wipe(world: &World, node: usize) {
 }
 
 /// Waits until `node` is ready, and lists exactly the expected members.
-async fn await_membership(world: &World, node: usize) {
+async fn await_membership(world: &OperationsRun, node: usize) {
     let ids = Vec::from_iter(world.members().into_iter().map(|node| world.topology.borrow().hosts[node].id));
     complete(world, "the change of members", async || {
         let listed = get(node, "/members").await.unwrap_or_default();
@@ -251,12 +251,12 @@ async fn await_membership(world: &World, node: usize) {
 }
 
 /// Polls until a change of the topology `is_done`.
-async fn complete(world: &World, change: &str, is_done: impl AsyncFn() -> bool) {
+async fn complete(world: &OperationsRun, change: &str, is_done: impl AsyncFn() -> bool) {
     let deadline = world.now() + LIFECYCLE_MS;
     while !is_done().await && world.now() < deadline {
         disturb(world);
         pause(300).await;
     }
     disturb(world);
-    world.check(Case::Lifecycle, world.now() < deadline, &format!("{change} does not complete"));
+    world.check(InvariantCase::Lifecycle, world.now() < deadline, &format!("{change} does not complete"));
 }

@@ -1,11 +1,11 @@
 //! Changes the replicated settings and the files at random, and records each change in the model.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::client::{api, get, items};
 use super::devices::SILENCE_MS;
 use super::model::{API_USERS, AccessRule, BanTarget, CERTIFICATES, NodeFiles, Settings, TOPICS, USERS};
 use super::topology::{GUEST_NETWORK, JOINER};
-use super::world::{World, node_list, pause};
+use super::world::{OperationsRun, node_list, pause};
 use super::{files, webhook};
 use serde_json::{Value, json};
 use std::fmt;
@@ -65,7 +65,7 @@ impl fmt::Display for SettingsChange {
 const PARTS: usize = API_USERS + TOPICS + 4;
 
 impl SettingsChange {
-    fn draw(world: &World, part: usize, settings: &Settings) -> SettingsChange {
+    fn draw(world: &OperationsRun, part: usize, settings: &Settings) -> SettingsChange {
         if part < API_USERS {
             let user = part;
             let has_entry = |node| {
@@ -136,7 +136,7 @@ impl SettingsChange {
 
     /// Makes one attempt at `node`, whose settings must be current. The status 404 means that the change had
     /// already taken effect.
-    async fn attempt(self, world: &World, node: usize, before: &Settings) -> Option<(u16, Value)> {
+    async fn attempt(self, world: &OperationsRun, node: usize, before: &Settings) -> Option<(u16, Value)> {
         let delete = |route: String| ("DELETE", route, Value::Null);
         let (method, route, body) = match self {
             SettingsChange::SetPassword { user, password } => {
@@ -222,7 +222,7 @@ impl SettingsChange {
     }
 
     /// Retries at random nodes until the change is committed. Returns the nodes that have confirmed it.
-    async fn commit(self, world: Rc<World>, before: Settings) -> Vec<usize> {
+    async fn commit(self, world: Rc<OperationsRun>, before: Settings) -> Vec<usize> {
         let mut is_retry = false;
         loop {
             let (probe, members) = (world.probe(world.any_node()), world.members());
@@ -243,7 +243,7 @@ impl SettingsChange {
                         || !view.settings.bans.contains_key(&target)) != Some(true));
             let is_done = status == 200 || (status == 404 && may_be_done);
             if is_done || world.is_undisturbed(probe) {
-                world.check(Case::Change, is_done, &format!("{observed} {body}"));
+                world.check(InvariantCase::Change, is_done, &format!("{observed} {body}"));
             }
             if is_done {
                 if let SettingsChange::Ban { number, seconds: Some(seconds), .. } = self {
@@ -274,14 +274,14 @@ fn ban_field(target: BanTarget) -> (&'static str, String) {
     }
 }
 
-fn draw_rule(world: &World, topic: usize) -> AccessRule {
+fn draw_rule(world: &OperationsRun, topic: usize) -> AccessRule {
     let (user, action) =
         (world.one_in(2).then(|| world.below(USERS)), world.pick(&["publish", "subscribe", "all"]));
     AccessRule { user, topic, action, access: world.pick(&["allow", "deny"]) }
 }
 
 /// Commits `changes` concurrently. They must commute.
-async fn change_settings(world: &Rc<World>, changes: &[SettingsChange]) {
+async fn change_settings(world: &Rc<OperationsRun>, changes: &[SettingsChange]) {
     let (first, began) = (world.model.borrow().committed, world.now());
     let mut tasks = Vec::new();
     for change in changes {
@@ -306,7 +306,7 @@ async fn change_settings(world: &Rc<World>, changes: &[SettingsChange]) {
 }
 
 /// Adds the permanent destinations and the silence rule.
-pub(super) async fn set_up(world: &Rc<World>) {
+pub(super) async fn set_up(world: &Rc<OperationsRun>) {
     spawn_local(track_catch_up(world.clone()));
     pause(3_000).await;
     change_settings(
@@ -321,7 +321,7 @@ pub(super) async fn set_up(world: &Rc<World>) {
 }
 
 /// A node with a quorum must learn a committed change within seconds, even if it has not confirmed it.
-async fn track_catch_up(world: Rc<World>) {
+async fn track_catch_up(world: Rc<OperationsRun>) {
     loop {
         let (committed, probes) = (
             world.model.borrow().committed,
@@ -334,7 +334,7 @@ async fn track_catch_up(world: Rc<World>) {
     }
 }
 
-pub(super) async fn run(world: Rc<World>) {
+pub(super) async fn run(world: Rc<OperationsRun>) {
     let mut next_edit = 0;
     while world.continues_after(300, 2_500).await {
         if world.now() >= next_edit {
@@ -355,7 +355,7 @@ pub(super) async fn run(world: Rc<World>) {
 }
 
 /// Edits the files of some nodes, and reloads them. Returns whether only one node was edited.
-async fn edit_files(world: &World) -> bool {
+async fn edit_files(world: &OperationsRun) -> bool {
     let mut new = world.model.borrow().newest_files(world.any_node()).clone();
     for user in (0..USERS).filter(|_| world.one_in(3)) {
         if new.users.remove(&user).is_none() || world.one_in(2) {
@@ -392,7 +392,7 @@ async fn edit_files(world: &World) -> bool {
 
 /// Gives one node the users and rules of `new`, with an error in one of the two files. Neither may take
 /// effect.
-async fn reload_invalid(world: &World, new: &NodeFiles) {
+async fn reload_invalid(world: &OperationsRun, new: &NodeFiles) {
     let node = world.any_node();
     // A node that is still starting would exit.
     if !world.is_undisturbed(world.probe(node)) {
@@ -407,7 +407,7 @@ async fn reload_invalid(world: &World, new: &NodeFiles) {
     files::write(world, node, &old);
 }
 
-async fn reload(world: &World, invalid: Option<usize>) {
+async fn reload(world: &OperationsRun, invalid: Option<usize>) {
     let probe = world.probe(world.any_node());
     let (_, report) = api(probe.node, "POST", "/config/reload", &Value::Null).await.unwrap_or_default();
     let topology = world.topology.borrow();
@@ -420,10 +420,10 @@ async fn reload(world: &World, invalid: Option<usize>) {
             model.applied[node].files = model.files[node].len() - 1;
         }
         if world.is_undisturbed(probe) && topology.reaches(probe.node, node) {
-            let case = if invalid == Some(node) { Case::BadReload } else { Case::Reload };
+            let case = if invalid == Some(node) { InvariantCase::BadReload } else { InvariantCase::Reload };
             world.check(
                 case,
-                has_reloaded == (case == Case::Reload),
+                has_reloaded == (case == InvariantCase::Reload),
                 &format!("node {node} reports {result:?}"),
             );
         }

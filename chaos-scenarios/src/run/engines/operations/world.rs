@@ -1,6 +1,6 @@
 //! The state that the tasks of a run share. All times are milliseconds since the start of the run.
 
-use super::cases::Case;
+use super::cases::InvariantCase;
 use super::model::{AppliedVersions, PossibleNodeState, SettingsModel};
 use super::topology::{JOINER, SETTLE_MS, Topology};
 use super::webhook::MockWebhook;
@@ -50,7 +50,7 @@ pub(super) struct ClientTraffic {
     pub(super) stuck_connections: Option<u32>,
 }
 
-pub(super) struct World {
+pub(super) struct OperationsRun {
     pub(super) seed: u64,
     pub(super) folder: TempDir,
     pub(super) clock: Cell<u64>,
@@ -73,7 +73,7 @@ pub(super) struct World {
 
 /// The knowledge about a node at the start of an operation.
 #[derive(Clone, Copy)]
-pub(super) struct NodeProbe {
+pub(super) struct NodeStateAtStart {
     pub(super) node: usize,
     pub(super) at: u64,
     pub(super) applied: AppliedVersions,
@@ -83,9 +83,9 @@ pub(super) async fn pause(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-impl World {
+impl OperationsRun {
     pub(super) fn new(seed: u64) -> Self {
-        World {
+        OperationsRun {
             seed,
             folder: tempfile::tempdir().expect("the temporary directory is writable"),
             clock: Cell::new(0),
@@ -148,12 +148,12 @@ impl World {
         self.now() - self.topology.borrow().changed_at
     }
 
-    pub(super) fn probe(&self, node: usize) -> NodeProbe {
-        NodeProbe { node, at: self.now(), applied: self.model.borrow().applied[node] }
+    pub(super) fn probe(&self, node: usize) -> NodeStateAtStart {
+        NodeStateAtStart { node, at: self.now(), applied: self.model.borrow().applied[node] }
     }
 
     /// Whether the node had to serve its clients during the whole operation.
-    pub(super) fn is_undisturbed(&self, probe: NodeProbe) -> bool {
+    pub(super) fn is_undisturbed(&self, probe: NodeStateAtStart) -> bool {
         let topology = self.topology.borrow();
         topology.changed_at + SETTLE_MS <= probe.at && topology.has_quorum(probe.node)
     }
@@ -161,7 +161,7 @@ impl World {
     /// The values of `read` in all states that the node can have had during the operation.
     pub(super) fn possible<T: PartialEq>(
         &self,
-        probe: NodeProbe,
+        probe: NodeStateAtStart,
         read: &dyn Fn(&PossibleNodeState<'_>) -> T,
     ) -> Vec<T> {
         let has_restarted = self.topology.borrow().hosts[probe.node].started_at >= probe.at;
@@ -173,7 +173,7 @@ impl World {
     /// The value of `read`, if it is the same in all those states.
     pub(super) fn certain<T: PartialEq>(
         &self,
-        probe: NodeProbe,
+        probe: NodeStateAtStart,
         read: &dyn Fn(&PossibleNodeState<'_>) -> T,
     ) -> Option<T> {
         let mut values = self.possible(probe, read);
@@ -188,7 +188,7 @@ impl World {
     }
 
     /// Counts a judged case. If it does not hold, the run ends with `observed` as the evidence.
-    pub(super) fn check(&self, case: Case, holds: bool, observed: &str) {
+    pub(super) fn check(&self, case: InvariantCase, holds: bool, observed: &str) {
         *self.log.borrow_mut().cases.entry(case.statement()).or_default() += 1;
         if holds || self.is_over.replace(true) {
             return;

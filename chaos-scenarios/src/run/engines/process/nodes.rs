@@ -58,7 +58,7 @@ pub(super) struct ProcessNodeState {
     /// Whether the node has reported that it listens, and has not gone down since.
     serves: bool,
     /// Why the process is about to end.
-    ending: Option<ProcessEnd>,
+    ending: Option<ExpectedExit>,
     /// When to start the node, provided that its earlier process is gone.
     start_at: Option<Instant>,
     is_paused: bool,
@@ -76,7 +76,7 @@ pub(super) struct ProcessNodeState {
 
 /// The reason why a process is about to exit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ProcessEnd {
+enum ExpectedExit {
     /// A graceful shutdown was requested.
     Stopped,
     /// It was killed, and that has been recorded.
@@ -203,7 +203,7 @@ impl ProcessNodes {
 
     /// Ends all processes, and handles their remaining output.
     pub(super) async fn end(&mut self) -> io::Result<()> {
-        self.nodes.iter_mut().for_each(|node| node.state.ending = Some(ProcessEnd::Killed));
+        self.nodes.iter_mut().for_each(|node| node.state.ending = Some(ExpectedExit::Killed));
         self.cluster.iter().try_for_each(|node| node.signal(Signal::KILL))?;
         poll_fn(|context| {
             self.poll_events(context)?;
@@ -223,7 +223,7 @@ impl ProcessNodes {
         state.start_at = None;
         if state.events.is_some() {
             self.cluster[index].signal(Signal::KILL)?;
-            state.ending = Some(ProcessEnd::Killed);
+            state.ending = Some(ExpectedExit::Killed);
         }
         if mem::take(&mut state.serves) {
             self.run_context.node_down(spec.node, DownReason::Killed);
@@ -236,7 +236,7 @@ impl ProcessNodes {
         state.start_at = None;
         if state.events.is_some() && state.ending.is_none() {
             self.cluster[index].signal(Signal::TERM)?;
-            state.ending = Some(ProcessEnd::Stopped);
+            state.ending = Some(ExpectedExit::Stopped);
         }
         Ok(())
     }
@@ -279,7 +279,7 @@ impl ProcessNode {
     fn on_stdout(&mut self, run_context: &SharedRunContext, line: &str) {
         let status = StatusLine::parse(line);
         if let StatusLine::Listening { kind: "mqtt" | "mqtts", .. } = status {
-            if self.state.ending != Some(ProcessEnd::Killed) {
+            if self.state.ending != Some(ExpectedExit::Killed) {
                 self.state.serves = true;
                 run_context.record(EventKind::NodeUp { node: self.spec.node });
             }
@@ -301,9 +301,9 @@ impl ProcessNode {
         }
         let (why, finding) = match state.ending.take() {
             _ if message.contains("panicked at") => (DownReason::Panicked(message.clone()), true),
-            Some(ProcessEnd::Killed) => return None,
+            Some(ExpectedExit::Killed) => return None,
             // A process that has just started may not handle signals yet, so SIGTERM may kill it.
-            Some(ProcessEnd::Stopped) if ["with status 0", "by signal 15"].contains(&how) => {
+            Some(ExpectedExit::Stopped) if ["with status 0", "by signal 15"].contains(&how) => {
                 (DownReason::Stopped, false)
             }
             _ => (DownReason::DiskFailed(message.clone()), !self.may_fail),

@@ -12,7 +12,7 @@ const NO_OTHER_RESEND: u8 = 9;
 
 /// A part of MQTT, or a guarantee, that some brokers do not implement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Feature {
+pub(super) enum OptionalFeature {
     Mqtt5,
     Qos2,
     /// Acknowledged sessions and messages survive a crash.
@@ -21,28 +21,32 @@ pub(super) enum Feature {
     AnyLogin,
 }
 
-impl Feature {
-    pub(super) const ALL: [Feature; 4] =
-        [Feature::Mqtt5, Feature::Qos2, Feature::Persistence, Feature::AnyLogin];
+impl OptionalFeature {
+    pub(super) const ALL: [OptionalFeature; 4] = [
+        OptionalFeature::Mqtt5,
+        OptionalFeature::Qos2,
+        OptionalFeature::Persistence,
+        OptionalFeature::AnyLogin,
+    ];
 
     /// The name in a recipe's `without` list.
     pub(super) fn name(self) -> &'static str {
         match self {
-            Feature::Mqtt5 => "mqtt-5",
-            Feature::Qos2 => "qos-2",
-            Feature::Persistence => "persistence",
-            Feature::AnyLogin => "any-login",
+            OptionalFeature::Mqtt5 => "mqtt-5",
+            OptionalFeature::Qos2 => "qos-2",
+            OptionalFeature::Persistence => "persistence",
+            OptionalFeature::AnyLogin => "any-login",
         }
     }
 
     /// Whether the scenario family cannot run without this feature.
     pub(super) fn is_required_by(self, family: &str) -> bool {
         family.ends_with(match self {
-            Feature::Mqtt5 => "session-expiry-crash",
+            OptionalFeature::Mqtt5 => "session-expiry-crash",
             // This family draws the QoS of each retained message from 0 to 2, so it cannot be limited to QoS
             // 1.
-            Feature::Qos2 => "retained-power-loss",
-            Feature::Persistence | Feature::AnyLogin => return false,
+            OptionalFeature::Qos2 => "retained-power-loss",
+            OptionalFeature::Persistence | OptionalFeature::AnyLogin => return false,
         })
     }
 
@@ -50,8 +54,8 @@ impl Feature {
     /// without it.
     pub(super) fn invariants(self) -> &'static [u8] {
         match self {
-            Feature::Mqtt5 => &[NO_OTHER_RESEND],
-            Feature::Qos2 | Feature::Persistence | Feature::AnyLogin => &[],
+            OptionalFeature::Mqtt5 => &[NO_OTHER_RESEND],
+            OptionalFeature::Qos2 | OptionalFeature::Persistence | OptionalFeature::AnyLogin => &[],
         }
     }
 
@@ -59,16 +63,16 @@ impl Feature {
     /// lose data.
     pub(super) fn remove_from(self, scenario: &mut Scenario) {
         match self {
-            Feature::Mqtt5 => {
+            OptionalFeature::Mqtt5 => {
                 for client in &mut scenario.clients {
                     client.version = Version::V311;
                     client.receive_max = None;
                 }
             }
-            Feature::Qos2 => limit_to_qos1(scenario),
+            OptionalFeature::Qos2 => limit_to_qos1(scenario),
             // Logins are not part of a scenario; see `anonymous`.
-            Feature::AnyLogin => {}
-            Feature::Persistence => {
+            OptionalFeature::AnyLogin => {}
+            OptionalFeature::Persistence => {
                 scenario.topology.nodes.iter_mut().for_each(|node| node.durability = Durability::Async);
             }
         }

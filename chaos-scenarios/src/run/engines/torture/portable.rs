@@ -1,6 +1,6 @@
 //! Adapts scenarios and verdicts to a broker that is known only by its recipe.
 
-use super::features::Feature;
+use super::features::OptionalFeature;
 use super::namespace;
 use super::recipe::Recipe;
 use super::{FAMILIES, PARTITION_FAMILY, PAUSE_FAMILY};
@@ -222,7 +222,7 @@ pub(super) fn judge(
     outcome: &mut RunOutcome,
 ) -> TrialResult {
     remove_arrival_times(&mut outcome.history);
-    let is_volatile = recipe.missing_features().any(|feature| feature == Feature::Persistence);
+    let is_volatile = recipe.missing_features().any(|feature| feature == OptionalFeature::Persistence);
     let family = if is_volatile { family.may_forget() } else { *family };
     let mut trial = trial::judge(&family, scenario, outcome);
     trial.broken.retain(|broken| !QUORATE_ONLY.contains(&broken.number));

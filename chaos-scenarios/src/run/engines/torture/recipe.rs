@@ -1,7 +1,7 @@
 //! Recipes: how to start, kill and pause a third-party broker.
 
 use super::FAMILIES;
-use super::features::Feature;
+use super::features::OptionalFeature;
 use crate::input_file;
 use serde::Deserialize;
 use sim::history::Version;
@@ -119,7 +119,7 @@ impl Recipe {
 
     /// Validates `without`.
     pub(super) fn check_exclusions(&self) -> Result<(), String> {
-        let features = Feature::ALL.map(Feature::name);
+        let features = OptionalFeature::ALL.map(OptionalFeature::name);
         let is_known = |name: &String| FAMILIES.iter().chain(&features).any(|known| known == name);
         if self.without.iter().all(is_known) && self.families().next().is_some() {
             return Ok(());
@@ -136,8 +136,8 @@ impl Recipe {
     }
 
     /// The protocol features that the broker does not implement.
-    pub(super) fn missing_features(&self) -> impl Iterator<Item = Feature> {
-        Feature::ALL.into_iter().filter(|feature| self.excludes(feature.name()))
+    pub(super) fn missing_features(&self) -> impl Iterator<Item = OptionalFeature> {
+        OptionalFeature::ALL.into_iter().filter(|feature| self.excludes(feature.name()))
     }
 
     fn excludes(&self, name: &str) -> bool {

@@ -1,6 +1,6 @@
 //! The report and the history files of `chaos torture`.
 
-use super::RunAttempt;
+use super::JudgedRun;
 use crate::explain::report::history;
 use crate::generate::families;
 use chaos_checkers::impact::{self, FaultImpact};
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// A seed, whether it ran with its faults, and the result.
-pub(crate) type ReportedRun = (u64, bool, Result<RunAttempt, String>);
+pub(crate) type ReportedRun = (u64, bool, Result<JudgedRun, String>);
 
 /// The broker that a report is about.
 pub(crate) struct BrokerUnderTest<'a> {

@@ -1,7 +1,7 @@
 //! The designs that a verdict can recommend: an architecture, a size, and changes to the clients.
 
 use crate::study::deployment::file::{ClientGroup, Deployment, NODES_MAX, SessionKind};
-use crate::study::experiment::{CpuCosts, FaultClass, NodeLayout, Variant};
+use crate::study::experiment::{ComparedArchitecture, CpuCosts, FaultClass, NodeLayout};
 use sim::scenario::Architecture;
 
 /// The cluster sizes that are tried.
@@ -11,7 +11,7 @@ const KEEP_ALIVES_S: [u16; 2] = [10, 3];
 
 #[derive(Clone, Copy)]
 pub(super) struct Design {
-    pub(super) variant: Variant,
+    pub(super) variant: ComparedArchitecture,
     pub(super) layout: NodeLayout,
     pub(super) tuning: ClientTuning,
 }
@@ -73,15 +73,15 @@ impl Design {
             }
         };
         if down == 0 {
-            add(Variant::named("centralized")?, 1, &[]);
+            add(ComparedArchitecture::named("centralized")?, 1, &[]);
         }
         let replicas = 2 * down.max(1) + 1;
-        add(Variant::named("ownership")?, replicas, &SIZES);
+        add(ComparedArchitecture::named("ownership")?, replicas, &SIZES);
         if has_sites && deployment.can_be_bridged() {
-            add(Variant::BRIDGED, replicas, &SIZES);
+            add(ComparedArchitecture::BRIDGED, replicas, &SIZES);
         }
         add(
-            Variant::named("routes")?,
+            ComparedArchitecture::named("routes")?,
             (down.max(1) + 1).max(if has_cut { deployment.nodes } else { 0 }),
             &SIZES,
         );

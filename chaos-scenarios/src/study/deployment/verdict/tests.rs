@@ -1,7 +1,7 @@
 use super::SearchBudget;
 use crate::study::deployment::Deployment;
 use crate::study::experiment::CpuCosts;
-use sim::measure::PerOperation;
+use sim::measure::PerCpuOperation;
 
 /// The recorder's index is odd and no multiple of three, so the file does not place it at the faulty node.
 const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
@@ -10,7 +10,7 @@ const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
 
 #[track_caller]
 fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
-    let cpu_us = PerOperation::from_array(PerOperation::default().to_array().map(|_| cost_us));
+    let cpu_us = PerCpuOperation::from_array(PerCpuOperation::default().to_array().map(|_| cost_us));
     let costs_us = CpuCosts { cpu_us, ..CpuCosts::default() };
     let model = Deployment::parse(&format!("profile = 'generic'\n{file}")).expect("the file is valid");
     let (text, candidates) =

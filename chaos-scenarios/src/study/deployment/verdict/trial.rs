@@ -6,7 +6,7 @@ use crate::study::deployment::geography::SitePlacement;
 use crate::study::deployment::targets::ServiceTargets;
 use crate::study::deployment::{RunMetrics, measure, memory, scenario};
 use crate::study::experiment::{
-    CpuCosts, FaultClass, Metric, NodeLayout, READY_MS, RunSample, Variant, run_seeds,
+    ComparedArchitecture, CpuCosts, FaultClass, Metric, NodeLayout, READY_MS, RunSample, run_seeds,
 };
 use broker_core::ids::NodeId;
 use sim::scenario::FaultKind;
@@ -97,7 +97,7 @@ impl<'a> DesignEvaluator<'a> {
         let failures = targets.failures_with(deployment.fault);
         let mut evaluator =
             DesignEvaluator { deployment, targets, failures, effort, expected_deliveries: 0.0 };
-        let variant = Variant::named("centralized")?;
+        let variant = ComparedArchitecture::named("centralized")?;
         let layout =
             NodeLayout::new(variant, deployment.nodes, deployment.site_latency_ms, CpuCosts::default());
         let unlimited = Design { variant, layout, tuning: ClientTuning::default() };

@@ -65,7 +65,7 @@ struct SearchSettings {
 }
 
 /// The result of trying to detect one seeded bug.
-struct Measurement<'a> {
+struct DetectionResult<'a> {
     bug: &'a SeededBug,
     /// The tested binary and the result of its search for a failing seed, or an error if the bug's patch does
     /// not apply or does not compile.
@@ -117,12 +117,12 @@ pub(super) fn run(args: &[String]) -> Result<()> {
             }
             Err(error) => Err(error),
         };
-        let measurement = Measurement { bug, search, judged: None, is_required: trial.is_required };
+        let measurement = DetectionResult { bug, search, judged: None, is_required: trial.is_required };
         println!("{}", report::progress_line(&measurement));
         Ok(measurement)
     };
     let judge =
-        |measurement: &mut Measurement<'_>| if runs_judges { measurement.judge(&build) } else { Ok(()) };
+        |measurement: &mut DetectionResult<'_>| if runs_judges { measurement.judge(&build) } else { Ok(()) };
     // A separate build of one seeded bug overwrites the sandbox's sources, so first test the bugs that share
     // one binary.
     let (switched, alone): (Vec<_>, Vec<_>) = bugs.iter().partition(|bug| build.switched(bug).is_some());
@@ -143,7 +143,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         None if settings.is_search_only() && settings.sample.is_none() => println!("\n{text}"),
         None => {}
     }
-    settings.options.report(&measurements.iter().map(Measurement::outcome).collect::<Vec<_>>(), &commit)
+    settings.options.report(&measurements.iter().map(DetectionResult::outcome).collect::<Vec<_>>(), &commit)
 }
 
 impl SearchSettings {
@@ -176,7 +176,7 @@ impl SearchSettings {
     }
 }
 
-impl Measurement<'_> {
+impl DetectionResult<'_> {
     fn is_caught_by_a_seed(&self) -> bool {
         self.search.as_ref().is_ok_and(|(_, result)| result.failure.is_some())
     }

@@ -1,6 +1,6 @@
 //! Formats the results of `ci/seeded-bugs`.
 
-use super::Measurement;
+use super::DetectionResult;
 use super::plan::is_general;
 use crate::campaign::FailedSeed;
 use crate::markdown;
@@ -12,7 +12,7 @@ fn seeds(result: &SearchResult) -> String {
     format!("{}{}", if result.failure.is_some() { "" } else { "not in " }, result.seeds)
 }
 
-pub(super) fn progress_line(measurement: &Measurement<'_>) -> String {
+pub(super) fn progress_line(measurement: &DetectionResult<'_>) -> String {
     let name = &measurement.bug.name;
     match &measurement.search {
         Err(error) => format!("{name:<45} {error}"),
@@ -24,7 +24,7 @@ pub(super) fn progress_line(measurement: &Measurement<'_>) -> String {
 }
 
 /// A table of all results, followed by the warnings and the commands that explain the failures.
-pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
+pub(super) fn table(measurements: &[DetectionResult<'_>]) -> String {
     let mut table = "| seeded bug | seeds | CPU seconds | failing run | first line of the report |\n\
                      |---|---:|---:|---|---|\n"
         .to_owned();
@@ -57,8 +57,8 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
 
 /// A table of the targeted (non-swarm) scenario families that caught these seeded bugs in the recorded
 /// results. For each family, it lists the bugs that the randomized swarm families missed in this run.
-pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &SeededBugResults) -> String {
-    let mut families: BTreeMap<&str, Vec<&Measurement<'_>>> = BTreeMap::new();
+pub(super) fn named_families(measurements: &[DetectionResult<'_>], recorded: &SeededBugResults) -> String {
+    let mut families: BTreeMap<&str, Vec<&DetectionResult<'_>>> = BTreeMap::new();
     for measurement in measurements {
         if let Some((_, family)) =
             recorded.detection(&measurement.bug.name).filter(|(_, name)| !is_general(name))
@@ -103,7 +103,7 @@ mod tests {
         let failure = FailedSeed { scenario: "swarm".into(), seed: 6, violated: "PublishOrder".into() };
         let searches = [searched(Some(failure)), searched(None), Err("does not apply".to_owned())];
         let measurements: Vec<_> = (bugs.iter().zip(searches))
-            .map(|(bug, search)| Measurement { bug, search, judged: None, is_required: false })
+            .map(|(bug, search)| DetectionResult { bug, search, judged: None, is_required: false })
             .collect();
 
         let expected = "| a | 7 | 1.5 | swarm 6 | PublishOrder: 2 before 1 |\n\

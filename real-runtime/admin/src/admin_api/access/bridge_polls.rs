@@ -14,14 +14,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Asks for a member's report on each of these bridges.
 #[derive(Serialize, Deserialize)]
-struct ReportBridges(Vec<String>);
+struct GetBridgeReports(Vec<String>);
 
 /// An RPC that waits until the called member's replicas have the subscriptions through which its bridges
 /// queue outgoing messages. It gives up after a few seconds.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct AwaitBridgeSubscriptions;
 
-impl MemberCall for ReportBridges {
+impl MemberCall for GetBridgeReports {
     const NAME: &'static str = "report_bridges";
     type Response = Vec<MemberReport>;
 }
@@ -34,7 +34,7 @@ impl MemberCall for AwaitBridgeSubscriptions {
 pub(super) fn register(server: &ApiServer) {
     let calls = server.cluster.node().borrow().member_calls();
     let node = server.cluster.node().clone();
-    calls.register(async move |ReportBridges(names)| Ok(node.borrow_mut().report_bridges(&names)));
+    calls.register(async move |GetBridgeReports(names)| Ok(node.borrow_mut().report_bridges(&names)));
     let node = server.cluster.node().clone();
     calls.register(async move |AwaitBridgeSubscriptions| {
         Node::await_bridge_subscriptions(&node).await;
@@ -46,7 +46,7 @@ pub(super) fn register(server: &ApiServer) {
 pub(super) async fn run(server: Rc<ApiServer>) {
     loop {
         sleep(POLL_INTERVAL).await;
-        let request = ReportBridges(server.cluster.node().borrow().bridge_names());
+        let request = GetBridgeReports(server.cluster.node().borrow().bridge_names());
         if request.0.is_empty() {
             continue;
         }

@@ -40,7 +40,7 @@ pub(in crate::admin_api) struct GetKeyFingerprint;
 
 /// Asks for the values or digests of a member's security settings, by their names.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SecurityDigests;
+pub(super) struct GetSecurityDigests;
 
 /// Makes a member reload its configuration, password and certificate files. `quorate serve` registers the
 /// handler.
@@ -62,7 +62,7 @@ impl MemberCall for GetKeyFingerprint {
     type Response = Option<String>;
 }
 
-impl MemberCall for SecurityDigests {
+impl MemberCall for GetSecurityDigests {
     const NAME: &'static str = "security_digests";
     type Response = BTreeMap<String, String>;
 }
@@ -88,7 +88,7 @@ pub(super) fn register(server: &Rc<ApiServer>) {
     let keys = server.keys.clone();
     calls.register(async move |GetKeyFingerprint| Ok(keys.own_fingerprint()));
     let shared = server.clone();
-    calls.register(async move |SecurityDigests| Ok(security_digests(&shared)));
+    calls.register(async move |GetSecurityDigests| Ok(security_digests(&shared)));
 }
 
 fn find_users(server: &ApiServer, mut names: BTreeSet<String>) -> FoundUsers {

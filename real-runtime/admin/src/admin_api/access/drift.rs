@@ -1,6 +1,6 @@
 //! Compares the files and security settings of the members, for the alert `settings_differ`.
 
-use super::calls::SecurityDigests;
+use super::calls::GetSecurityDigests;
 use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use quorate_common::noun::plural;
@@ -16,7 +16,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn watch(server: Rc<ApiServer>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
-        let responses = server.cluster.call_all(&SecurityDigests).await;
+        let responses = server.cluster.call_all(&GetSecurityDigests).await;
         let digests = responses.into_iter().filter_map(|(node, digests)| Some((node, digests.ok()?)));
         server.cluster.node().borrow_mut().set_member_differences(differences(digests));
     }

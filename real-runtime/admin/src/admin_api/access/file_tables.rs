@@ -11,7 +11,7 @@ use quorate_common::config::definitions::DestinationOptions;
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_routing::{ConfigDifference, MemberAlerts};
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -5,10 +5,10 @@ use super::{clock_sync, cluster_time_ms, export, import, records};
 use crate::admin_api::cluster::ClusterApi;
 use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::SyncCursor;
+use broker_core::internal::activity::AntiEntropyCursor;
 use futures_util::future::join_all;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::production::ProductionNet;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
@@ -34,7 +34,7 @@ pub(in crate::admin_api) enum FlushScope {
 
 #[derive(Serialize, Deserialize)]
 struct PullActivity {
-    cursor: SyncCursor,
+    cursor: AntiEntropyCursor,
     flush: FlushScope,
     /// The caller's cluster time.
     time_ms: u64,
@@ -42,13 +42,13 @@ struct PullActivity {
 
 impl MemberCall for PullActivity {
     const NAME: &'static str = "pull_activity";
-    type Response = (SyncCursor, String, ReporterBallot);
+    type Response = (AntiEntropyCursor, String, ReporterBallot);
 }
 
 /// This node's position in the records of each other member.
 #[derive(Default)]
 pub(in crate::admin_api) struct AntiEntropy {
-    cursors: RefCell<BTreeMap<NodeId, SyncCursor>>,
+    cursors: RefCell<BTreeMap<NodeId, AntiEntropyCursor>>,
     stale: RefCell<Vec<NodeId>>,
 }
 

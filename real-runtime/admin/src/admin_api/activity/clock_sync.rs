@@ -6,7 +6,7 @@ use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::ClockSample;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! The file `activity` in the data directory, with one page of records on each line. A node works without it.
 
 use super::{cluster_time_ms, export, import, records};
-use broker_core::internal::activity::{SyncCursor, TABLE_BYTES_MAX};
+use broker_core::internal::activity::{AntiEntropyCursor, TABLE_BYTES_MAX};
 use quorate_common::text_file;
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
 use quorate_node::util::tasks::spawn_blocking;
@@ -95,7 +95,7 @@ impl ActivityFile {
         if revision == *saved {
             return Ok(0);
         }
-        let (mut text, mut cursor) = (String::new(), SyncCursor::default());
+        let (mut text, mut cursor) = (String::new(), AntiEntropyCursor::default());
         while text.is_empty() || cursor.has_more() {
             text += &(export(&self.node, &mut cursor) + "\n");
             yield_now().await;

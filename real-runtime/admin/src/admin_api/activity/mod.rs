@@ -8,7 +8,7 @@ mod reporter_election;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_core::internal::activity::{ActivityTracker, InvalidPage, SyncCursor};
+use broker_core::internal::activity::{ActivityTracker, AntiEntropyCursor, InvalidPage};
 use quorate_node::production::ProductionNode;
 use std::cell::RefMut;
 
@@ -23,7 +23,7 @@ pub(super) fn cluster_time_ms(node: &ProductionNode) -> u64 {
 }
 
 /// The page at `cursor`, in Base64.
-fn export(node: &ProductionNode, cursor: &mut SyncCursor) -> String {
+fn export(node: &ProductionNode, cursor: &mut AntiEntropyCursor) -> String {
     STANDARD.encode(records(node).export(cursor))
 }
 

@@ -17,9 +17,9 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Forgets a barrier when its future completes or is dropped.
-struct PendingGuard<'b>(&'b ArchiveBarriers, u64);
+struct PendingBarrierGuard<'b>(&'b ArchiveBarriers, u64);
 
-impl Drop for PendingGuard<'_> {
+impl Drop for PendingBarrierGuard<'_> {
     fn drop(&mut self) {
         self.0.pending.borrow_mut().remove(&self.1);
     }
@@ -74,7 +74,7 @@ async fn attempt(server: &ApiServer, deadline: Instant) -> Result<(), String> {
     // A marker of an earlier process can still be in the queue.
     let token = super::random_u64()?;
     barriers.pending.borrow_mut().insert(token, feed.shards.iter().copied().collect());
-    let _guard = PendingGuard(barriers, token);
+    let _guard = PendingBarrierGuard(barriers, token);
 
     let mark = |shard: &ShardId| {
         Node::execute_command(

@@ -5,7 +5,7 @@ use super::calls::{FindSessions, FoundSession, GetClientLoad, MovableClients, Mo
 use super::tracker::MoveTracker;
 use crate::admin_api::state::ApiServer;
 use broker_core::ids::ConnId;
-use broker_core::internal::admin::browse::{ReconnectRisk, RedirectEntry};
+use broker_core::internal::admin::browse::{ReconnectRisk, RedirectCandidate};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::v1::balancing::{NodeBalance, PinReason};
 use quorate_common::escape::plain;
@@ -120,7 +120,7 @@ impl MemberBalancer {
         candidates
     }
 
-    fn pin_reason(&self, entry: RedirectEntry<'_>, declaration: &MovableClients) -> Option<PinReason> {
+    fn pin_reason(&self, entry: RedirectCandidate<'_>, declaration: &MovableClients) -> Option<PinReason> {
         if ![&self.configured, declaration].iter().any(|one| one.includes(entry.client, entry.address)) {
             return Some(PinReason::Undeclared);
         }
@@ -136,7 +136,7 @@ impl MemberBalancer {
         }
     }
 
-    fn for_each_client(&self, visit: impl FnMut(RedirectEntry<'_>)) {
+    fn for_each_client(&self, visit: impl FnMut(RedirectCandidate<'_>)) {
         if let Ok(browser) = self.server.cluster.node().borrow().browse() {
             browser.redirectable().for_each(visit);
         }

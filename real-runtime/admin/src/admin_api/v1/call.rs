@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 /// The context of one authorized API request, as passed to its handler.
 #[derive(Clone)]
-pub(super) struct Call {
+pub(super) struct ApiCall {
     pub(super) server: Rc<ApiServer>,
     pub(super) role: Role,
     pub(super) peer: Peer,
@@ -23,7 +23,7 @@ pub(super) struct Call {
     audit_details: Rc<RefCell<Map<String, Value>>>,
 }
 
-impl Call {
+impl ApiCall {
     pub(super) fn new(
         server: Rc<ApiServer>,
         role: Role,
@@ -31,7 +31,7 @@ impl Call {
         permissions: Option<Permissions>,
     ) -> Self {
         let permissions = Rc::new(permissions.unwrap_or(Permissions { rules: Vec::new(), otherwise: false }));
-        Call { server, role, peer, permissions, audit_details: Rc::default() }
+        ApiCall { server, role, peer, permissions, audit_details: Rc::default() }
     }
 
     /// The topics whose live and retained payloads the caller may read.

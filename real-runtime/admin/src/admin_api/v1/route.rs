@@ -1,7 +1,7 @@
 //! An entry of the route table.
 
 use super::body::{RequestBody, ResponseBody};
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::ApiError;
 use crate::admin_api::response::ApiBody;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ pub(super) const PREFIX: &str = "/api/v1";
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 type RouteHandler =
-    Box<dyn Fn(Call, String, Bytes) -> LocalBoxFuture<'static, Result<Response<ApiBody>, ApiError>>>;
+    Box<dyn Fn(ApiCall, String, Bytes) -> LocalBoxFuture<'static, Result<Response<ApiBody>, ApiError>>>;
 
 /// A method and path, the role that they require, and their handler.
 pub(super) struct Route {
@@ -29,7 +29,7 @@ pub(super) struct Route {
     pub(super) role: Role,
     pub(super) summary: &'static str,
     pub(super) body_bytes_max: fn(&Config) -> usize,
-    /// Whether a successful request is logged only if its handler calls [`Call::audit`].
+    /// Whether a successful request is logged only if its handler calls [`ApiCall::audit`].
     pub(super) is_bulk: bool,
     /// Whether the route reads history, for the admin role or with the rights of an MQTT user.
     pub(super) is_for_readers: bool,
@@ -48,7 +48,7 @@ impl Route {
         method: Method,
         path: &'static str,
         summary: &'static str,
-        handler: impl AsyncFn(Call, Q, B) -> Result<R, ApiError> + Copy + 'static,
+        handler: impl AsyncFn(ApiCall, Q, B) -> Result<R, ApiError> + Copy + 'static,
     ) -> Self
     where
         Q: DeserializeOwned + JsonSchema,
@@ -80,7 +80,7 @@ impl Route {
         Route { role: Role::Admin, ..self }
     }
 
-    /// Admits MQTT users instead of [`Role::Monitor`]. The handler must apply [`Call::permissions`].
+    /// Admits MQTT users instead of [`Role::Monitor`]. The handler must apply [`ApiCall::permissions`].
     pub(super) fn for_readers(self) -> Self {
         Route { is_for_readers: true, ..self }
     }
@@ -91,7 +91,7 @@ impl Route {
     }
 
     /// Marks a route that one operation, such as a backup, calls many times. A request is then logged only if
-    /// it fails, or if the handler calls [`Call::audit`].
+    /// it fails, or if the handler calls [`ApiCall::audit`].
     pub(super) fn bulk(self) -> Self {
         Route { is_bulk: true, ..self }
     }

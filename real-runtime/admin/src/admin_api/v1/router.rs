@@ -1,7 +1,7 @@
 //! Dispatches a request to its route: authorizes it, reads its body, and records the outcome.
 
 use super::body::{Json, ResponseBody as _};
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::ApiError;
 use super::refusal_limiter::RefusalLimiter;
 use super::route::{PREFIX, Route};
@@ -18,7 +18,7 @@ use hyper::{Method, Request, Response, StatusCode, Version};
 use quorate_common::admin_types::v1::{ErrorBody, Role};
 use quorate_common::escape::{escape_json, plain};
 use quorate_node::node::Node;
-use quorate_node::node::readers::ReaderRefusal;
+use quorate_node::node::readers::ArchiveLoginError;
 use serde_json::{Map, Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -94,7 +94,7 @@ impl ApiRouter {
                 return Err(ApiError::new(StatusCode::HTTP_VERSION_NOT_SUPPORTED, NEEDS_HTTP_1_1));
             }
             let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
-            let call = Call::new(self.server.clone(), role, peer, permissions);
+            let call = ApiCall::new(self.server.clone(), role, peer, permissions);
             let query = head.uri.query().unwrap_or_default().to_owned();
             let result = (route.handler)(call.clone(), query, body).await;
             details = call.take_audit_details();
@@ -164,7 +164,7 @@ impl ApiRouter {
         let is_anonymous = login.is_none() || node.borrow().password_cache().is_none();
         let _permit = match (is_anonymous, role) {
             (true, Err(_)) => {
-                return Err(ApiError::new(StatusCode::UNAUTHORIZED, ReaderRefusal::NoLogin.to_string()));
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, ArchiveLoginError::NoLogin.to_string()));
             }
             (true, Ok(_)) => None,
             (false, _) => Some(self.server.admission.try_acquire(address).map_err(|error| {
@@ -174,11 +174,11 @@ impl ApiRouter {
         let login = login.as_ref().map(|(user, password)| (user.as_str(), &password[..]));
         Node::authenticate_reader(node, login, address, &client_ids).await.map_err(|refusal| {
             let status = match refusal {
-                ReaderRefusal::NoLogin | ReaderRefusal::WrongPassword => StatusCode::UNAUTHORIZED,
-                ReaderRefusal::Busy => StatusCode::TOO_MANY_REQUESTS,
-                ReaderRefusal::NoPasswordListener | ReaderRefusal::Banned | ReaderRefusal::UnsafeName => {
-                    StatusCode::FORBIDDEN
-                }
+                ArchiveLoginError::NoLogin | ArchiveLoginError::WrongPassword => StatusCode::UNAUTHORIZED,
+                ArchiveLoginError::Busy => StatusCode::TOO_MANY_REQUESTS,
+                ArchiveLoginError::NoPasswordListener
+                | ArchiveLoginError::Banned
+                | ArchiveLoginError::UnsafeName => StatusCode::FORBIDDEN,
             };
             ApiError::new(status, refusal.to_string())
         })

@@ -1,7 +1,7 @@
 //! The route table.
 
 use super::body::Json;
-use super::call::Call;
+use super::call::ApiCall;
 use super::error::ApiError;
 use super::route::Route;
 use super::{handlers, openapi};
@@ -122,7 +122,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn openapi_document(_: Call, (): (), (): ()) -> Result<Json<Value>, ApiError> {
+async fn openapi_document(_: ApiCall, (): (), (): ()) -> Result<Json<Value>, ApiError> {
     Ok(Json(openapi::document(&routes())))
 }
 

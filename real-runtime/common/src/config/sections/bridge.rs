@@ -39,10 +39,10 @@ section! {
         /// The topic filters of the messages to send. An entry may be a table with `filter` and its own `qos`,
         /// `local_prefix` and `remote_prefix`. The first matching entry maps the topic.
         #[example = "[\"lab/#\"]"]
-        pub out: Vec<RuleOption> = Vec::new(),
+        pub out: Vec<TopicRuleOption> = Vec::new(),
         /// Like `out`, for the messages to receive.
         #[example = "[{ filter = \"commands/#\", qos = 2 }]"]
-        pub r#in: Vec<RuleOption> = Vec::new(),
+        pub r#in: Vec<TopicRuleOption> = Vec::new(),
         /// The highest QoS of forwarded messages. QoS 0 messages do not wait for a connection.
         pub qos: u8 = 1,
         /// The text that precedes each filter and topic on this broker.
@@ -143,7 +143,7 @@ pub(crate) enum ProtocolOption {
 #[serde(
     expecting = "expected a topic filter, or a table of `filter`, `qos`, `local_prefix` and `remote_prefix`"
 )]
-pub enum RuleOption {
+pub enum TopicRuleOption {
     Filter(String),
     Table { filter: String, qos: Option<u8>, local_prefix: Option<String>, remote_prefix: Option<String> },
 }
@@ -353,15 +353,15 @@ impl BridgeOptions {
         }
     }
 
-    fn rules(&self, key: &'static str, entries: &[RuleOption]) -> Result<Vec<Rule>, InvalidKey> {
+    fn rules(&self, key: &'static str, entries: &[TopicRuleOption]) -> Result<Vec<Rule>, InvalidKey> {
         if entries.len() > RULES_MAX {
             return Err((key, format!("has {} entries; use at most {RULES_MAX}", entries.len())));
         }
         let mut filters = BTreeSet::new();
-        let convert = |entry: &RuleOption| {
+        let convert = |entry: &TopicRuleOption| {
             let (filter, qos, local, remote) = match entry {
-                RuleOption::Filter(filter) => (filter, None, None, None),
-                RuleOption::Table { filter, qos, local_prefix, remote_prefix } => {
+                TopicRuleOption::Filter(filter) => (filter, None, None, None),
+                TopicRuleOption::Table { filter, qos, local_prefix, remote_prefix } => {
                     (filter, *qos, local_prefix.as_ref(), remote_prefix.as_ref())
                 }
             };

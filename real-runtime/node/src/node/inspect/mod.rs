@@ -9,7 +9,7 @@ use crate::access::definitions::{self, EffectiveDefinition};
 use crate::access::monitoring;
 use crate::observability::alert_history::AlertHistory;
 use crate::observability::alert_routing::AlertRouting;
-use crate::observability::alert_tracker::{AlertHost, AlertTracker};
+use crate::observability::alert_tracker::{AlertMetricsSource, AlertTracker};
 use crate::observability::host_state::HostState;
 use crate::observability::log::{LogLine, recent};
 use crate::observability::node_metrics::NodeMetrics;
@@ -24,8 +24,8 @@ use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{ListQuery, MonitoringView, SessionView, ShardStats, ShardView, TraceFilter};
 use quorate_common::admin_types::node::{
-    Alert, Client, Events, HomeSessionDetails, Latencies, LogEvent, NodeReport, NodeStatus, Page,
-    SessionPart, Topics,
+    Alert, Client, Events, HomeSessionDetails, Latencies, LogEvent, NodeReport, NodeSessionReport,
+    NodeStatus, Page, Topics,
 };
 use quorate_common::admin_types::{VerbatimJson, to_json};
 use quorate_common::config::definitions::DestinationOptions;
@@ -36,7 +36,7 @@ use trace_buffers::TraceBuffers;
 
 /// State that the node keeps for the admin API.
 #[derive(Debug, Default)]
-pub(super) struct InspectState {
+pub(super) struct AdminApiState {
     /// The data directory; empty if the node has none.
     data: PathBuf,
     dashboards: Vec<String>,
@@ -248,7 +248,7 @@ impl<S: Stream> Node<S> {
     }
 }
 
-impl<S: Stream> AlertHost for Node<S> {
+impl<S: Stream> AlertMetricsSource for Node<S> {
     fn alert_metrics(&self) -> (broker_core::view::NodeView, Health) {
         (self.broker.view().map(MonitoringView::concerns).unwrap_or_default(), self.health())
     }
@@ -344,8 +344,8 @@ pub(crate) fn gateway_node(recorded: NodeId, own: u32) -> u32 {
 }
 
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn MonitoringView, query: &ListQuery, own: u32) -> Page<SessionPart> {
-    let with_user = |session: SessionView| SessionPart {
+fn sessions(view: &dyn MonitoringView, query: &ListQuery, own: u32) -> Page<NodeSessionReport> {
+    let with_user = |session: SessionView| NodeSessionReport {
         client: session.client.to_string(),
         home: session.home.map(|home| HomeSessionDetails {
             shard: Some(home.shard.0),

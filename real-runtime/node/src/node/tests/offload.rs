@@ -11,12 +11,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// A mock offload pool that replaces the first stream offered to it with `stream`. It keeps the
 /// replaced stream open.
-struct SwappingPool {
+struct MockSwappingPool {
     stream: DuplexStream,
     is_done: bool,
 }
 
-impl OffloadPool<DuplexStream> for SwappingPool {
+impl OffloadPool<DuplexStream> for MockSwappingPool {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, stream: &mut DuplexStream) -> bool {
@@ -37,7 +37,7 @@ fn receive_only_client_is_offloaded_and_still_read() {
             }
         });
         let ((mut at_home, far), (mut moved, stream)) = (duplex(100), duplex(100));
-        fixture.node.borrow_mut().set_offload_pool(Box::new(SwappingPool { stream, is_done: false }));
+        fixture.node.borrow_mut().set_offload_pool(Box::new(MockSwappingPool { stream, is_done: false }));
         assert!(fixture.open(far));
         let messages = usize::from(USES_BEFORE_OFFLOAD) + 1;
         for sent in 1..=messages {
@@ -52,13 +52,13 @@ fn receive_only_client_is_offloaded_and_still_read() {
 
 /// A mock offload pool that reports every second stream as offloaded. Each call to `wake` records
 /// which clients have already received data.
-struct AlternatingPool {
+struct MockAlternatingPool {
     serves_next: Cell<bool>,
     clients: RefCell<Vec<DuplexStream>>,
     had_news: Rc<RefCell<Vec<Vec<bool>>>>,
 }
 
-impl OffloadPool<DuplexStream> for AlternatingPool {
+impl OffloadPool<DuplexStream> for MockAlternatingPool {
     fn look(&mut self, _: Instant) {}
 
     fn take(&mut self, _: &mut DuplexStream) -> bool {
@@ -87,7 +87,7 @@ fn offloaded_sockets_are_flushed_before_local_ones() {
         });
         let (clients, streams): (Vec<_>, Vec<_>) = (1..=4).map(|_| duplex(100)).unzip();
         let had_news = Rc::new(RefCell::new(Vec::new()));
-        let threads = AlternatingPool {
+        let threads = MockAlternatingPool {
             serves_next: false.into(),
             clients: clients.into(),
             had_news: had_news.clone(),

@@ -4,7 +4,7 @@
 use super::DeviceView;
 use super::diagnosis::{Diagnosis, ONE_OFF_RETIREMENT_MS, ProblemKind, RECOVERY_MS, is_repeated};
 use super::entry::DiagnosedDevice;
-use broker_core::internal::activity::{DeviceRecord, HANDSHAKE_RECORD_PREFIX, Incident, host_of};
+use broker_core::internal::activity::{DeviceIncident, DeviceRecord, HANDSHAKE_RECORD_PREFIX, host_of};
 use std::collections::HashMap;
 
 pub(super) fn is_handshake_record(name: &str, record: &DeviceRecord) -> bool {
@@ -12,7 +12,7 @@ pub(super) fn is_handshake_record(name: &str, record: &DeviceRecord) -> bool {
 }
 
 /// The last failure in a record of handshakes. An error explains more than a slightly later abort.
-pub(super) fn last_failure(record: &DeviceRecord) -> Option<&Incident> {
+pub(super) fn last_failure(record: &DeviceRecord) -> Option<&DeviceIncident> {
     let error = record.last_refused_login.as_deref();
     error
         .filter(|error| record.last_seen_ms.saturating_sub(error.time_ms) < RECOVERY_MS)

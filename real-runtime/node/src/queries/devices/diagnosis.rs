@@ -5,8 +5,8 @@ use super::identifier::ParsedClientId;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{
-    CONNECTIONS_MAX, ClosedConnection, ConnectionTraffic, DeviceRecord, ErrorStreak, Incident, LoginAttempt,
-    host_of, is_client_error,
+    CONNECTIONS_MAX, ClosedConnection, ConnectionTraffic, DeviceIncident, DeviceRecord, ErrorStreak,
+    LoginAttempt, host_of, is_client_error,
 };
 use quorate_common::duration;
 use std::borrow::Cow;
@@ -79,7 +79,11 @@ impl ProblemKind {
 }
 
 impl<'r> Diagnosis<'r> {
-    pub(super) fn of_incident(kind: ProblemKind, incident: &'r Incident, login: &'r LoginAttempt) -> Self {
+    pub(super) fn of_incident(
+        kind: ProblemKind,
+        incident: &'r DeviceIncident,
+        login: &'r LoginAttempt,
+    ) -> Self {
         Diagnosis { kind, detail: Cow::Borrowed(&incident.why), time_ms: incident.time_ms, login }
     }
 
@@ -94,7 +98,7 @@ impl<'r> DeviceView<'r> {
         if self.is_retired(client, record) {
             return None;
         }
-        let error = |kind, incident: &'r Option<Box<Incident>>| {
+        let error = |kind, incident: &'r Option<Box<DeviceIncident>>| {
             let incident = incident.as_deref().filter(|one| self.is_unresolved(record, one))?;
             Some(Diagnosis::of_incident(kind, incident, &record.login))
         };
@@ -297,7 +301,7 @@ impl<'r> DeviceView<'r> {
     }
 
     /// An error is resolved early if the device publishes, and has had occasion to repeat the error.
-    fn is_unresolved(&self, record: &DeviceRecord, incident: &Incident) -> bool {
+    fn is_unresolved(&self, record: &DeviceRecord, incident: &DeviceIncident) -> bool {
         let (errors, time_ms) = (record.history().errors, incident.time_ms);
         let is_repaired = published_ms(record) > time_ms
             && (is_repeated(errors) || record.login.time_ms > time_ms)
@@ -322,7 +326,7 @@ impl<'r> DeviceView<'r> {
     }
 }
 
-fn not_reconnected<'r>(record: &'r DeviceRecord, close: &Incident) -> Diagnosis<'r> {
+fn not_reconnected<'r>(record: &'r DeviceRecord, close: &DeviceIncident) -> Diagnosis<'r> {
     let detail = format!("{}, and the device has not reconnected", close.why);
     Diagnosis::new(ProblemKind::Lost, record, close.time_ms, detail)
 }

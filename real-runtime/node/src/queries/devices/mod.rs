@@ -18,7 +18,7 @@ use super::search::SearchTerm;
 use crate::auth::Passwords;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{
-    DeviceCounters, DeviceRecord, DeviceTable, Incident, handshake_record_name,
+    DeviceCounters, DeviceIncident, DeviceRecord, DeviceTable, handshake_record_name,
 };
 use entry::DiagnosedDevice;
 use quorate_common::admin_types::v1::List;
@@ -150,7 +150,7 @@ impl DeviceView<'_> {
         DiagnosedDevice { client, record, problem, .. }: &DiagnosedDevice<'_>,
         identifiers: usize,
     ) -> Device {
-        let incident = |incident: &Incident| self.occurrence(incident.time_ms, &incident.why);
+        let incident = |incident: &DeviceIncident| self.occurrence(incident.time_ms, &incident.why);
         let DeviceCounters { connects, published, denied, dropped } = record.counts();
         let connected_to = record.connected_to(self.reachable);
         let handshakes = self.devices.get(&handshake_record_name(&record.login.address));

@@ -47,13 +47,13 @@ pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [DiagnosedDevice<'r
     }
 }
 
-type DeviceGroup<'e, 'r> = [&'e mut DiagnosedDevice<'r>];
+type RelatedDevices<'e, 'r> = [&'e mut DiagnosedDevice<'r>];
 
 /// Visits each group of several entries that have the same `key`, sorted by their first activity.
 fn for_each_group<'e, 'r, K: Ord>(
-    entries: &mut DeviceGroup<'e, 'r>,
+    entries: &mut RelatedDevices<'e, 'r>,
     key: fn(&DiagnosedDevice<'r>) -> K,
-    visit: &dyn Fn(&mut DeviceGroup<'e, 'r>),
+    visit: &dyn Fn(&mut RelatedDevices<'e, 'r>),
 ) {
     entries.sort_by_cached_key(|entry| (key(entry), first_ms(entry.record)));
     entries.chunk_by_mut(|a, b| key(a) == key(b)).filter(|group| group.len() > 1).for_each(visit);
@@ -61,7 +61,7 @@ fn for_each_group<'e, 'r, K: Ord>(
 
 /// Ends the rejections that precede a new identifier without one, at the same address. If they were those of
 /// another device, its next attempt lists it again.
-fn resolve_rejections(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>) {
+fn resolve_rejections(view: &DeviceView<'_>, group: &mut RelatedDevices<'_, '_>) {
     let working = group.iter().rfind(|entry| {
         entry.record.login.is_accepted && entry.problem.as_ref().is_none_or(|own| !own.kind.is_rejection())
     });
@@ -79,7 +79,7 @@ fn resolve_rejections(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>) {
 }
 
 /// Follows the identifiers that have one last topic.
-fn follow_topic(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>, is_fixed: bool) {
+fn follow_topic(view: &DeviceView<'_>, group: &mut RelatedDevices<'_, '_>, is_fixed: bool) {
     if group[0].topic().is_empty() {
         return;
     }
@@ -96,7 +96,7 @@ fn follow_topic(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>, is_fixed
 }
 
 /// Follows the identifiers at one address.
-fn follow_host<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) {
+fn follow_host<'r>(view: &DeviceView<'r>, group: &mut RelatedDevices<'_, 'r>) {
     if !is_sequential(group) || !may_be_random(group) {
         return;
     }
@@ -113,7 +113,7 @@ fn follow_host<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) {
 
 /// If `group` can be one device, replaces each entry for which `is_successor` accepts the next one.
 fn replace_earlier(
-    group: &mut DeviceGroup<'_, '_>,
+    group: &mut RelatedDevices<'_, '_>,
     is_successor: &dyn Fn(&DiagnosedDevice<'_>, &DiagnosedDevice<'_>) -> bool,
 ) {
     if is_sequential(group) && may_be_random(group) {
@@ -127,7 +127,7 @@ fn replace_earlier(
 
 /// Among devices that share their topic and their address, lets each new identifier replace at most one: the
 /// last that has stopped before it.
-fn pair_restarts(view: &DeviceView<'_>, group: &mut DeviceGroup<'_, '_>) {
+fn pair_restarts(view: &DeviceView<'_>, group: &mut RelatedDevices<'_, '_>) {
     let has_stopped =
         |entry: &DiagnosedDevice<'_>| entry.problem.is_some() || !view.is_connected(entry.record);
     let mut stops = Vec::from_iter((0..group.len()).filter(|old| has_stopped(group[*old])));
@@ -153,7 +153,7 @@ fn replace(entry: &mut DiagnosedDevice<'_>) {
     entry.problem.take_if(|problem| problem.kind.is_absence());
 }
 
-fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) {
+fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut RelatedDevices<'_, 'r>) {
     let records = Vec::from_iter(group.iter().map(|entry| entry.record));
     // A health check that logs in with a random identifier has never published.
     if records.iter().any(|record| record.last_publish.is_some())
@@ -164,15 +164,15 @@ fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut DeviceGroup<'_, 'r>) 
 }
 
 /// Whether no two identifiers were in use at the same time.
-fn is_sequential(group: &DeviceGroup<'_, '_>) -> bool {
+fn is_sequential(group: &RelatedDevices<'_, '_>) -> bool {
     group.windows(2).all(|pair| pair[0].record.last_seen_ms <= first_ms(pair[1].record))
 }
 
-fn may_be_random(group: &DeviceGroup<'_, '_>) -> bool {
+fn may_be_random(group: &RelatedDevices<'_, '_>) -> bool {
     group.iter().any(|entry| ParsedClientId::parse(entry.client).may_be_random())
 }
 
-fn has_chip_numbers(group: &DeviceGroup<'_, '_>) -> bool {
+fn has_chip_numbers(group: &RelatedDevices<'_, '_>) -> bool {
     group.iter().any(|entry| ParsedClientId::parse(entry.client).is_chip_number())
 }
 

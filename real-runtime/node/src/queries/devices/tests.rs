@@ -6,7 +6,7 @@ use broker_core::codec::ReasonCode::{self, KeepAliveTimeout, SessionTakenOver, S
 use broker_core::event::ClientIdentity;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::activity::{
-    ActivityTracker, ConnectionClose, ConnectionTraffic, SyncCursor, TABLE_BYTES_MAX,
+    ActivityTracker, AntiEntropyCursor, ConnectionClose, ConnectionTraffic, TABLE_BYTES_MAX,
 };
 
 const CONN: ConnId = ConnId(1);
@@ -317,7 +317,7 @@ fn the_return_of_a_crashed_node_does_not_end_the_absence_of_its_devices() {
     let mut lab = Fixture::new();
     lab.connect(("a", "alice", 1));
     assert_eq!(DeviceView { reachable: &[], ..lab.view() }.problem_count(), 1);
-    let page = lab.activity.export(&mut SyncCursor::default());
+    let page = lab.activity.export(&mut AntiEntropyCursor::default());
     lab.activity = ActivityTracker::new(NodeId(1), 2, TABLE_BYTES_MAX);
     lab.activity.import(&page).expect("intact");
     assert_eq!(lab.cause("a"), "node 1 has crashed, and the device has not reconnected");

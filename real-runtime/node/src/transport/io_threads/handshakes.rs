@@ -8,7 +8,7 @@ use super::transfer::Socket;
 use crate::transport::offload::pipe::SocketPipe;
 use crate::transport::offload::wake_queue::WakeQueue;
 use crate::transport::stream::{OffloadedSocket, SecureStream};
-use crate::transport::tls::{AcceptError, PendingPeer, ServerHandshake};
+use crate::transport::tls::{AcceptError, ServerHandshake, UnadmittedPeer};
 use std::future::{Future as _, poll_fn};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct HandshakeRequest {
     handshake: ServerHandshake,
     socket: net::TcpStream,
     pipe: Arc<SocketPipe<Socket>>,
-    reply: oneshot::Sender<Result<PendingPeer, AcceptError>>,
+    reply: oneshot::Sender<Result<UnadmittedPeer, AcceptError>>,
 }
 
 /// Sends handshakes to one I/O thread. The listeners' handshake pools bound the queue.
@@ -39,7 +39,7 @@ impl HandshakeSender {
         self,
         handshake: ServerHandshake,
         socket: TcpStream,
-    ) -> Result<(OffloadedSocket, PendingPeer), AcceptError> {
+    ) -> Result<(OffloadedSocket, UnadmittedPeer), AcceptError> {
         let ended = || AcceptError::Offload(io::Error::other("its task has ended; please report this bug"));
         let socket = socket.into_std().map_err(AcceptError::Offload)?;
         let pipe = SocketPipe::<Socket>::new();

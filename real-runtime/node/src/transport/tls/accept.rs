@@ -42,7 +42,7 @@ pub(crate) struct ServerHandshake {
 
 /// A peer that has completed its handshake. The node's thread must [admit](Self::admit) it before reading
 /// from it, because only that thread knows the current revocations.
-pub(crate) struct PendingPeer {
+pub(crate) struct UnadmittedPeer {
     peer_kind: PeerKind,
     chain: Vec<CertificateDer<'static>>,
     config: Arc<ServerConfig>,
@@ -93,7 +93,7 @@ impl ServerHandshake {
     pub(crate) async fn run<S: Stream>(
         self,
         stream: S,
-    ) -> Result<(Box<AcceptedConnection<S>>, PendingPeer), AcceptError> {
+    ) -> Result<(Box<AcceptedConnection<S>>, UnadmittedPeer), AcceptError> {
         let ServerHandshake { peer_kind, server, slot } = self;
         let failed = |error| AcceptError::Handshake(peer_kind, error);
         let stream = MeteredStream::new(stream, slot.quota);
@@ -111,14 +111,14 @@ impl ServerHandshake {
             .verified_chain(stream.get_ref().1)
             .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
         let accepted = AcceptedConnection { stream, identity: PeerIdentity::default(), permit: None };
-        Ok((Box::new(accepted), PendingPeer { peer_kind, chain, config }))
+        Ok((Box::new(accepted), UnadmittedPeer { peer_kind, chain, config }))
     }
 }
 
-impl PendingPeer {
+impl UnadmittedPeer {
     /// Checks the peer's certificate against the current `keys`, and registers it for later revocations.
     pub(crate) fn admit(self, keys: &TlsKeys, address: SocketAddr) -> Result<PeerIdentity, AcceptError> {
-        let PendingPeer { peer_kind, chain, config } = self;
+        let UnadmittedPeer { peer_kind, chain, config } = self;
         let certificate = keys
             .admit(peer_kind, address, &chain, &config)
             .map_err(|error| AcceptError::Rejected(peer_kind, error))?;

@@ -37,7 +37,7 @@ pub enum ExpiryKind {
 
 /// The certificates of a listener, or of the links between members.
 #[derive(Clone, Debug)]
-pub(super) struct RequiredCertificates {
+pub(super) struct ListenerExpiries {
     pub(super) server: Expiry,
     /// A peer needs a certificate from one of these CAs. Empty if it needs none.
     pub(super) cas: Vec<Expiry>,
@@ -50,8 +50,8 @@ pub(super) struct RequiredCertificates {
 pub struct CertificateExpiries {
     by_name: BTreeMap<(ExpiryKind, PathBuf, String), Expiry>,
     /// One element for each client listener; `None` for a listener without TLS.
-    pub(super) listeners: Vec<Option<RequiredCertificates>>,
-    pub(super) members: Option<RequiredCertificates>,
+    pub(super) listeners: Vec<Option<ListenerExpiries>>,
+    pub(super) members: Option<ListenerExpiries>,
 }
 
 impl Expiry {
@@ -142,7 +142,7 @@ impl CertificateExpiries {
     }
 }
 
-impl RequiredCertificates {
+impl ListenerExpiries {
     /// A certificate that is not valid yet does not count: a host without a real-time clock boots in the past,
     /// and peers with a correct clock accept the certificate.
     fn expired(&self, now: SystemTime) -> Option<&Expiry> {
@@ -160,7 +160,7 @@ fn system_time(time: ASN1Time) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    use super::{CertificateExpiries, Duration, Expiry, ExpiryKind, RequiredCertificates, SystemTime};
+    use super::{CertificateExpiries, Duration, Expiry, ExpiryKind, ListenerExpiries, SystemTime};
 
     fn day(number: u64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400)
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn clients_are_blocked_only_if_every_listener_is() {
         let cas = vec![expiry("ca.crt", 10), expiry("ca.crt", 20)];
-        let mutual = RequiredCertificates { server: expiry("a.crt", 40), cas, crls: Vec::new() };
+        let mutual = ListenerExpiries { server: expiry("a.crt", 40), cas, crls: Vec::new() };
         let mut expiries =
             CertificateExpiries { listeners: vec![Some(mutual)], ..CertificateExpiries::default() };
         let blocked = |expiries: &CertificateExpiries| {
@@ -187,7 +187,7 @@ mod tests {
         };
         assert_eq!(blocked(&expiries), [false, false, true, true]);
         assert_eq!(expiries.blocking_clients(day(25)), Some(&expiry("ca.crt", 10)));
-        expiries.listeners.push(Some(RequiredCertificates {
+        expiries.listeners.push(Some(ListenerExpiries {
             server: expiry("b.crt", 40),
             cas: Vec::new(),
             crls: vec![expiry("b.crl", 30)],

@@ -7,7 +7,7 @@
 use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
-use super::expiry::{CertificateExpiries, RequiredCertificates};
+use super::expiry::{CertificateExpiries, ListenerExpiries};
 use super::peer_certificates::{CertificateRegistry, PeerCertificate};
 use super::pem::{certificates, certified_key, pem, private_key};
 use super::revocation_record::RevocationRecord;
@@ -440,7 +440,7 @@ fn expiries(
         if !listener.login.requires_certificate {
             (cas, crls) = (Vec::new(), Vec::new());
         }
-        expiries.listeners.push(Some(RequiredCertificates {
+        expiries.listeners.push(Some(ListenerExpiries {
             server: servers[&*tls.certificate].clone(),
             cas,
             crls,
@@ -450,7 +450,7 @@ fn expiries(
         .listeners
         .extend(listeners.iter().filter(|listener| !listener.protocol.is_encrypted()).map(|_| None));
     if let Some((own, file)) = members {
-        expiries.members = Some(RequiredCertificates {
+        expiries.members = Some(ListenerExpiries {
             server: servers[own.paths.0].clone(),
             cas: expiries.add_cas(file)?,
             crls: Vec::new(),

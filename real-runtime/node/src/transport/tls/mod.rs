@@ -29,7 +29,7 @@ mod verifier;
 mod version_1;
 
 pub use accept::AcceptedConnection;
-pub(super) use accept::{AcceptError, PeerIdentity, PendingPeer, ServerHandshake};
+pub(super) use accept::{AcceptError, PeerIdentity, ServerHandshake, UnadmittedPeer};
 pub use bridge::{bridge_expiries, handshake as client_handshake};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};

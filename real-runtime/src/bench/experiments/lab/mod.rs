@@ -25,7 +25,7 @@ use broker_core::time::WallTime;
 use clients::ClientContext;
 use history::{LabHistory, LinkState, RunStage};
 use hung_disk::HungDisk;
-use judge::{LabFindings, OutstandingDeliveries, Rule};
+use judge::{LabViolations, OutstandingDeliveries, Rule};
 use nodes::wait_until_healthy;
 use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
@@ -85,7 +85,7 @@ struct LabRun {
     /// The fault-free time after the logins and after each recovery, in which shard leaders are rebalanced.
     settle: Duration,
     /// The results that were still outstanding at a timeout. Later checks do not wait for them again.
-    findings: LabFindings,
+    findings: LabViolations,
     /// The ledger's amounts at the last check.
     summary: String,
     usage: CpuUsage,

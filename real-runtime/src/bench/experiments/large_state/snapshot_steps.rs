@@ -3,7 +3,7 @@
 
 use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
 use broker_core::internal::message::Message;
-use broker_core::internal::shard::entry::{AttachPrecondition, OldConnection};
+use broker_core::internal::shard::entry::{AttachPrecondition, TakeoverDeliveryState};
 use broker_core::internal::shard::{
     ApplyResult, AttachOp, FencingToken, Op, PublishOp, QueueLimits, ShardEntry, ShardState,
 };
@@ -83,7 +83,7 @@ fn attach(state: &mut ShardState, client_id: String) -> FencingToken {
         expiry_s: 3_600,
         window: 16,
         will: None,
-        old: OldConnection::Unknown,
+        old: TakeoverDeliveryState::Unknown,
         expected: AttachPrecondition::Anything,
     };
     match apply(state, Op::Attach(Box::new(attach))) {

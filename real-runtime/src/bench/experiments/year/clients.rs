@@ -1,12 +1,12 @@
 //! The clients of the year. They use MQTT 5.0, whose sessions and messages can expire.
 
-use super::history::{NodeService, SoakHistory};
+use super::history::{ProbedOperation, SoakHistory};
 use super::nodes::USER;
 use crate::experiments::retry::retry;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{QoS, Version};
-use quorate_ledger::{Consumer, Reading, Subscription};
+use quorate_ledger::{Reading, SubscriberLog, Subscription};
 use quorate_loadgen::{BenchClient, ClientEvent, ClientTiming, Endpoint, WorkloadClient};
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
@@ -118,7 +118,7 @@ impl ClientContext {
             .await?;
         let (name, subscriptions) = (session.id.clone(), vec![Subscription::granted(filter, 1, self.now())]);
         let consumers = &mut self.history.borrow_mut().readings.consumers;
-        consumers.push(Consumer { name, is_durable: true, subscriptions, ..Consumer::default() });
+        consumers.push(SubscriberLog { name, is_durable: true, subscriptions, ..SubscriberLog::default() });
         Ok(consumers.len() - 1)
     }
 
@@ -159,7 +159,7 @@ impl ClientContext {
         }
     }
 
-    fn record_success(&self, service: NodeService) {
+    fn record_success(&self, service: ProbedOperation) {
         self.history.borrow_mut().successes.entry(service).or_default().push(self.now());
     }
 
@@ -178,7 +178,7 @@ pub(super) async fn run_probe(context: Rc<ClientContext>, node: usize) {
     loop {
         let session = context.new_session("probe", node, 0);
         match async { context.connect(&session).await?.disconnect().await }.await {
-            Ok(()) => context.record_success(NodeService::Connect(node)),
+            Ok(()) => context.record_success(ProbedOperation::Connect(node)),
             Err(error) => context.log(&session.id, node, &error),
         }
         sleep(PROBE_INTERVAL).await;
@@ -202,7 +202,7 @@ pub(super) async fn run_sensor(context: Rc<ClientContext>, node: usize) {
             }
             ClientEvent::Acknowledged { .. } => {
                 context.record_acknowledgement(in_flight.take());
-                context.record_success(NodeService::Publish(node));
+                context.record_success(ProbedOperation::Publish(node));
                 due = Some(Instant::now() + INTERVAL);
             }
             ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {
@@ -222,7 +222,7 @@ pub(super) async fn run_subscriber(context: Rc<ClientContext>, session: Session,
                 context.report(format!("the session of {} was lost", session.id));
             }
             ClientEvent::Message(message) => match context.record_delivery(consumer, &message) {
-                Some(()) => context.record_success(NodeService::Deliver(session.node)),
+                Some(()) => context.record_success(ProbedOperation::Deliver(session.node)),
                 None => context.report(format!("a message on {} is corrupt", message.topic)),
             },
             ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {

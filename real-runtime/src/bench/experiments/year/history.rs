@@ -1,7 +1,7 @@
 //! The observations of a year: those of the clients, and the status of the nodes. Times are real, and count
 //! from the start of the run.
 
-use quorate_ledger::ReadingLedger;
+use quorate_ledger::DeliveryLedger;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -14,9 +14,9 @@ pub(super) type TimeRange = Range<Duration>;
 #[derive(Debug, Default)]
 pub(super) struct SoakHistory {
     /// The outcome ledger. The payload of a reading begins with its index.
-    pub(super) readings: ReadingLedger,
+    pub(super) readings: DeliveryLedger,
     /// The times at which each service has worked. Clients try each of them all the time.
-    pub(super) successes: BTreeMap<NodeService, Vec<Duration>>,
+    pub(super) successes: BTreeMap<ProbedOperation, Vec<Duration>>,
     pub(super) samples: Vec<StatusSample>,
     pub(super) overflow: Option<QueueOverflow>,
     /// The periods without any fault.
@@ -29,7 +29,7 @@ pub(super) struct SoakHistory {
 
 /// A service of the node with this index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum NodeService {
+pub(super) enum ProbedOperation {
     Connect(usize),
     Publish(usize),
     Deliver(usize),
@@ -92,12 +92,12 @@ impl StatusSample {
     }
 }
 
-impl fmt::Display for NodeService {
+impl fmt::Display for ProbedOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NodeService::Connect(node) => write!(f, "new clients at node {}", node + 1),
-            NodeService::Publish(node) => write!(f, "publishes at node {}", node + 1),
-            NodeService::Deliver(node) => write!(f, "deliveries at node {}", node + 1),
+            ProbedOperation::Connect(node) => write!(f, "new clients at node {}", node + 1),
+            ProbedOperation::Publish(node) => write!(f, "publishes at node {}", node + 1),
+            ProbedOperation::Deliver(node) => write!(f, "deliveries at node {}", node + 1),
         }
     }
 }

@@ -15,7 +15,7 @@ use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::sessions::{SessionDeleted, SessionSort, SessionSummary, SessionsQuery};
 use quorate_common::duration;
-use quorate_common::ending_groups::{self, EndingSharedGroups};
+use quorate_common::ending_groups::{self, OrphanedSharedGroups};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::util::clock;
@@ -163,15 +163,18 @@ fn clients_of(sessions: &[SessionSummary]) -> BTreeSet<&str> {
 }
 
 /// The number of messages that a deletion of `sessions` drops.
-fn count_dropped(sessions: &[SessionSummary], groups: &EndingSharedGroups) -> u64 {
+fn count_dropped(sessions: &[SessionSummary], groups: &OrphanedSharedGroups) -> u64 {
     sessions.iter().map(|session| session.messages).sum::<u64>() + groups.messages(&clients_of(sessions))
 }
 
 /// The groups that may end with the sessions of `clients`. `None` if a node did not respond.
-fn find_groups(api: &mut ApiClient, clients: &BTreeSet<&str>) -> Result<Option<EndingSharedGroups>, Failure> {
+fn find_groups(
+    api: &mut ApiClient,
+    clients: &BTreeSet<&str>,
+) -> Result<Option<OrphanedSharedGroups>, Failure> {
     let path = with_query("/sessions", &[("search", ending_groups::SEARCH), ("sort", "client")]);
     let list = api.list(&path, None)?;
-    let mut groups = EndingSharedGroups::new(&list.items, clients);
+    let mut groups = OrphanedSharedGroups::new(&list.items, clients);
     for client in clients {
         if !groups.has_unknown_members() {
             break;

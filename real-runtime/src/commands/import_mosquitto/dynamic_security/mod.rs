@@ -9,7 +9,7 @@ mod roles;
 mod rules;
 
 use super::conf::MosquittoVersion;
-use super::directive::Directive;
+use super::directive::MosquittoOptionLine;
 use super::locator::{FILE_BYTES_MAX, FileLocator};
 use super::unsupported::WILL_DIFFERENCE;
 use crate::commands::import_acl::{AclFile, has_placeholder};
@@ -45,7 +45,7 @@ pub(super) struct DynamicSecurity {
 
 /// Converts the file that `line` names.
 pub(super) fn convert(
-    line: &Directive,
+    line: &MosquittoOptionLine,
     locator: &FileLocator,
     version: Option<MosquittoVersion>,
 ) -> Result<DynamicSecurity, Failure> {
@@ -124,7 +124,7 @@ pub(super) fn convert(
 
 /// Fails on a repeated name, because mosquitto's versions disagree on which entry applies.
 fn by_name<'a, T>(
-    line: &Directive,
+    line: &MosquittoOptionLine,
     kind: &str,
     items: &'a [T],
     name: fn(&T) -> &String,
@@ -165,7 +165,7 @@ fn in_order<'a>(references: &[DynsecReference], lists: &'a BTreeMap<&str, AclLis
 }
 
 /// Whether a rule can match exactly this user. Reports the user if not.
-fn has_usable_name(line: &Directive, client: &DynsecClient) -> bool {
+fn has_usable_name(line: &MosquittoOptionLine, client: &DynsecClient) -> bool {
     let name = &client.username;
     let is_usable = !name.is_empty()
         && !name.contains(['*', '\0'])
@@ -182,7 +182,7 @@ fn has_usable_name(line: &Directive, client: &DynsecClient) -> bool {
 
 /// The hash for the password file. A user without one keeps their rules, because mosquitto applies
 /// those to a login by certificate, and to the user's retained messages.
-fn password(line: &Directive, client: &DynsecClient) -> Option<String> {
+fn password(line: &MosquittoOptionLine, client: &DynsecClient) -> Option<String> {
     let name = &client.username;
     let checked = |hash: String| match password_line::parse(&format!("{name}:{hash}")) {
         Ok(Some(parsed)) if parsed == (&**name, &*hash) => Ok(hash),
@@ -196,7 +196,7 @@ fn password(line: &Directive, client: &DynsecClient) -> Option<String> {
     hash.inspect_err(|why| line.note(format!("the user {name:?} gets no password, because {why}"))).ok()
 }
 
-fn check_bindings(line: &Directive, clients: &[DynsecClient]) -> Result<(), Failure> {
+fn check_bindings(line: &MosquittoOptionLine, clients: &[DynsecClient]) -> Result<(), Failure> {
     let mut bound = clients.iter().filter(|client| client.clientid.is_some() && !client.disabled);
     let Some(first) = bound.next() else { return Ok(()) };
     line.widens_access(format!(
@@ -207,7 +207,7 @@ fn check_bindings(line: &Directive, clients: &[DynsecClient]) -> Result<(), Fail
     ))
 }
 
-fn note_differences(line: &Directive, file: &File, rules: &[AclRule]) {
+fn note_differences(line: &MosquittoOptionLine, file: &File, rules: &[AclRule]) {
     line.note(
         "roles and groups become rules for each user; `quorate users` and `quorate acl` replace `$CONTROL`",
     );

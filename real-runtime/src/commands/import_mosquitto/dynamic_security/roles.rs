@@ -4,7 +4,7 @@
 use super::file::{DynsecAcl, DynsecRole, File};
 use crate::commands::import_acl::{has_partial_placeholder, has_placeholder};
 use crate::commands::import_mosquitto::conf::MosquittoVersion;
-use crate::commands::import_mosquitto::directive::Directive;
+use crate::commands::import_mosquitto::directive::MosquittoOptionLine;
 use broker_core::TopicFilter;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::error::Failure;
@@ -39,7 +39,7 @@ impl AclLists {
 const DOLLAR_LEVELS_MAX: usize = 32;
 
 pub(super) struct RoleConverter<'a> {
-    line: &'a Directive,
+    line: &'a MosquittoOptionLine,
     version: Option<MosquittoVersion>,
     /// The first topic levels that begin with `$`, from all ACLs in the file.
     dollar_levels: BTreeSet<&'a str>,
@@ -48,7 +48,7 @@ pub(super) struct RoleConverter<'a> {
 impl<'a> RoleConverter<'a> {
     pub(super) fn new(
         file: &'a File,
-        line: &'a Directive,
+        line: &'a MosquittoOptionLine,
         version: Option<MosquittoVersion>,
     ) -> Result<Self, Failure> {
         let levels =

@@ -3,7 +3,7 @@
 
 use super::observer::{CoverageLog, RunPosition};
 use super::site::{combine, hash_text};
-use super::workload::{self, RequestSlot};
+use super::workload::{self, RequestPlacement};
 use crate::disk::DataLoss;
 use crate::fault::InlineLabel;
 use crate::host::Node;
@@ -26,7 +26,7 @@ pub(super) struct RunInput {
     pub(super) seed: u64,
     pub(super) heal_at: Instant,
     /// The client requests of the run, sorted by client.
-    pub(super) requests: Vec<RequestSlot>,
+    pub(super) requests: Vec<RequestPlacement>,
 }
 
 impl RunInput {
@@ -40,13 +40,13 @@ impl RunInput {
         let period_us = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(16);
         let heal_at = Instant::ZERO + Duration::from_micros(rng.between(period_us / 4, period_us));
         let senders = (0..clients).flat_map(|client| (0..each).map(move |_| client));
-        let slot = |(index, client)| RequestSlot {
+        let slot = |(index, client)| RequestPlacement {
             index,
             client,
             when: RequestTime::At(Instant::ZERO),
             node: Node(0),
         };
-        let mut requests: Vec<RequestSlot> = senders.enumerate().map(slot).collect();
+        let mut requests: Vec<RequestPlacement> = senders.enumerate().map(slot).collect();
         workload::redraw(&mut requests.iter_mut().collect::<Vec<_>>(), Instant::ZERO, heal_at, nodes, rng);
         RunInput { seed, heal_at, requests }
     }
@@ -149,7 +149,7 @@ impl BranchPoint {
 
 /// The coverage of earlier runs, from which guided search picks runs to mutate. It is reset periodically.
 #[derive(Default)]
-pub(crate) struct Corpus {
+pub(crate) struct CoverageCorpus {
     frequencies: Arc<SiteFrequencies>,
     /// Maps the hash of each coverage feature to its index in `features`.
     indexes: BTreeMap<u64, usize>,
@@ -165,7 +165,7 @@ struct CoverageFeature {
     progress: u64,
 }
 
-impl Corpus {
+impl CoverageCorpus {
     pub(crate) fn add(&mut self, coverage: RunCoverage) {
         Arc::make_mut(&mut self.frequencies).add(&coverage.sites);
         let parent = Arc::new(coverage.run);

@@ -1,13 +1,13 @@
 //! Connects the nemesis to the run of a [`Machine`].
 
-use super::corpus::{BranchPoint, Corpus};
+use super::corpus::{BranchPoint, CoverageCorpus};
 use super::observer::{CoverageLog, CoverageObserver};
 use crate::campaign::Campaign;
 use crate::fault::{FaultPoint, PointKind};
 use crate::fault_class::FaultClass;
 use crate::machine::Machine;
 use crate::nemesis::{
-    Action, FaultHazard, FaultInjection, Limits, Nemesis, NemesisStep, PointVisit, SiteBudgets,
+    Action, FaultInjection, InjectionPointVisit, Limits, Nemesis, NemesisStep, SiteBudgets, VulnerableMoment,
 };
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -67,18 +67,18 @@ impl FaultInjector for GuidedInjector {
         let is_interruptible = !is_disk_call || self.crashes_at_disk;
         let node = self.observer.node(point.node);
         let hazard = match point.kind {
-            PointKind::DiskSync if node.is_dirty() && is_interruptible => Some(FaultHazard::Sync),
+            PointKind::DiskSync if node.is_dirty() && is_interruptible => Some(VulnerableMoment::Sync),
             PointKind::Send | PointKind::Answer if node.is_dirty() => {
-                Some(FaultHazard::UnsyncedOutput { is_stranded: node.has_stranded_changes() })
+                Some(VulnerableMoment::UnsyncedOutput { is_stranded: node.has_stranded_changes() })
             }
             _ => None,
         };
-        let visit = PointVisit {
+        let visit = InjectionPointVisit {
             peer: point.peer,
             hazard,
             is_interruptible,
             is_branch: self.branch_index == Some(index),
-            ..PointVisit::new(at, site, point.kind, point.node)
+            ..InjectionPointVisit::new(at, site, point.kind, point.node)
         };
         let injections: Vec<FaultInjection> = if self.branch_index.is_some_and(|branch| index < branch) {
             let due = std::iter::from_fn(|| self.prefix.pop_front_if(|(due, _)| *due == index));
@@ -101,7 +101,7 @@ impl GuidedInjector {
     pub(super) fn new<M: Machine>(
         campaign: &Campaign<M>,
         heal_at: Instant,
-        corpus: &Corpus,
+        corpus: &CoverageCorpus,
         branch: Option<&BranchPoint>,
         rng: Rng,
     ) -> Self {

@@ -10,7 +10,7 @@ mod observer;
 mod site;
 mod workload;
 
-pub(super) use corpus::{Corpus, RunCoverage};
+pub(super) use corpus::{CoverageCorpus, RunCoverage};
 
 use super::Campaign;
 use crate::machine::{self, Machine, RunOptions, RunOutcome, RunPlan};
@@ -43,7 +43,12 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Runs `seed` under coverage-guided search, which may mutate an earlier run from `corpus`.
-    pub(super) fn run_guided(&self, seed: u64, corpus: &Corpus, options: RunOptions) -> ExploredRun<M> {
+    pub(super) fn run_guided(
+        &self,
+        seed: u64,
+        corpus: &CoverageCorpus,
+        options: RunOptions,
+    ) -> ExploredRun<M> {
         let mut rng = Rng::from_seed(seed).fork("guided");
         if rng.chance(BLIND_PERCENT, 100) {
             return self.run_blind(seed, options);

@@ -1,6 +1,6 @@
 //! Records the fault injection sites and the coverage features that a run reaches.
 
-use super::site::{NodeView, combine};
+use super::site::{ObservedNodeState, combine};
 use crate::fault::{FaultPoint, PointKind};
 use crate::host::Node;
 use crate::nemesis::{FaultInjection, InjectionSite};
@@ -28,7 +28,7 @@ pub(super) struct CoverageLog {
 
 pub(super) struct CoverageObserver {
     next_index: u64,
-    nodes: Vec<NodeView>,
+    nodes: Vec<ObservedNodeState>,
     pub(super) log: CoverageLog,
 }
 
@@ -36,12 +36,12 @@ impl CoverageObserver {
     pub(super) fn new(nodes: usize) -> Self {
         CoverageObserver {
             next_index: 0,
-            nodes: vec![NodeView::default(); nodes],
+            nodes: vec![ObservedNodeState::default(); nodes],
             log: CoverageLog::default(),
         }
     }
 
-    pub(super) fn node(&self, node: Node) -> &NodeView {
+    pub(super) fn node(&self, node: Node) -> &ObservedNodeState {
         &self.nodes[node.0]
     }
 

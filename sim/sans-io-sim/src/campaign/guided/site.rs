@@ -19,7 +19,7 @@ pub(super) fn hash_text(text: &str) -> u64 {
 
 /// The state of a node, inferred from the events that the nemesis observes (sends, writes, syncs, ...).
 #[derive(Clone, Default)]
-pub(super) struct NodeView {
+pub(super) struct ObservedNodeState {
     /// The hash of the kind and label of the node's latest injection point.
     previous: u64,
     /// The files with unsynced changes. The directory is `.`.
@@ -38,7 +38,7 @@ pub(super) struct NodeView {
     role: u64,
 }
 
-impl NodeView {
+impl ObservedNodeState {
     /// A hash of the node's role (such as leader) and of whether the node is down.
     pub(super) fn status(&self) -> u64 {
         self.role ^ u64::from(self.is_down)

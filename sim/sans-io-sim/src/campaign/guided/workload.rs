@@ -7,7 +7,7 @@ use crate::time::{Duration, Instant};
 
 /// The sender, time and destination of one request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RequestSlot {
+pub(super) struct RequestPlacement {
     /// The index of the request's content among the requests that the campaign's workload generated.
     pub(super) index: usize,
     pub(super) client: usize,
@@ -29,7 +29,7 @@ enum RequestPacing {
 /// Draws new times and destinations for `slots`, and shuffles their contents. The requests are spread
 /// over the time from `start` to `end`.
 pub(super) fn redraw(
-    slots: &mut [&mut RequestSlot],
+    slots: &mut [&mut RequestPlacement],
     start: Instant,
     end: Instant,
     nodes: usize,

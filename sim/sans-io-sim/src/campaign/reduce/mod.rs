@@ -9,8 +9,8 @@ use super::determinism::flaky;
 use super::inspect::{CausalityReport, InspectionOptions};
 use super::steps::format::counted;
 use super::{Campaign, Failure};
-use crate::machine::{self, Finding, Machine, RunOptions, RunOutcome, RunPlan};
-use crate::search::SamplingPlan;
+use crate::machine::{self, InvariantFailure, Machine, RunOptions, RunOutcome, RunPlan};
+use crate::search::ReseedSamplingPlan;
 use shrinker::PlanSize;
 
 /// [`Campaign::why`] divides the run into this many time intervals in each pass, and reruns it `WHY_RUNS`
@@ -32,7 +32,7 @@ impl<M: Machine> Campaign<M> {
         };
         let jobs = std::thread::available_parallelism().map_or(1, usize::from);
         let fails_after = |at, seed| fails(Some((at, seed)));
-        let (sampling, until) = (SamplingPlan::new(WHY_INTERVALS, WHY_RUNS), failure.seen_at);
+        let (sampling, until) = (ReseedSamplingPlan::new(WHY_INTERVALS, WHY_RUNS), failure.seen_at);
         let chances = fails(None).then(|| sampling.measure(until, until, jobs, fails_after, &|| {}))?;
         Some(CausalityReport::new(chances, failure.transitions()))
     }
@@ -54,7 +54,7 @@ impl<M: Machine> Campaign<M> {
         if let Some(difference) = self.find_difference(plan) {
             return self.nondeterminism(seed, plan, difference);
         }
-        let Some(Finding { invariant, .. }) = self.judge(&self.perform(plan, false)) else {
+        let Some(InvariantFailure { invariant, .. }) = self.judge(&self.perform(plan, false)) else {
             return flaky(seed);
         };
         let (shrunk, runs) = self.shrink(plan, jobs, &|finding| finding.invariant == invariant);
@@ -67,7 +67,7 @@ impl<M: Machine> Campaign<M> {
         &self,
         plan: &RunPlan<M::Request>,
         jobs: usize,
-        is_wanted: &(dyn Fn(&Finding) -> bool + Sync),
+        is_wanted: &(dyn Fn(&InvariantFailure) -> bool + Sync),
     ) -> (RunPlan<M::Request>, usize) {
         let perform = |plan: &RunPlan<M::Request>, keep_points| {
             machine::run(&self.setup, plan, RunOptions { keep_points, ..RunOptions::default() })

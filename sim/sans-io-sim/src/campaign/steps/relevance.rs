@@ -75,9 +75,9 @@ struct RelevanceScores<'a, M: Machine> {
 
 /// Counts events by kind and lowers the score of each repeat, so that one kind does not fill the report.
 #[derive(Default)]
-struct RepeatPenalty(BTreeMap<String, i32>);
+struct EventKindCounts(BTreeMap<String, i32>);
 
-impl RepeatPenalty {
+impl EventKindCounts {
     fn decayed(&mut self, score: i32, kind: impl Into<String>) -> i32 {
         let count = self.0.entry(kind.into()).or_default();
         *count += 1;
@@ -113,7 +113,7 @@ impl<M: Machine> RelevanceScores<'_, M> {
 
     /// Gives each history record a relevance score, starting with the latest.
     fn records(&mut self) {
-        let (run, mut series) = (self.run, RepeatPenalty::default());
+        let (run, mut series) = (self.run, EventKindCounts::default());
         let named = &run.violation.requests;
         let faults = run.records.iter().filter_map(|record| match &record.what {
             Event::FaultBegan { id, fault } => Some((*id, fault)),
@@ -201,7 +201,7 @@ impl<M: Machine> RelevanceScores<'_, M> {
 
     /// Gives relevance scores to sent messages, syncs, disk errors, and outputs that depended on lost data.
     fn disks(&mut self) {
-        let (run, mut series) = (self.run, RepeatPenalty::default());
+        let (run, mut series) = (self.run, EventKindCounts::default());
         for (index, event) in
             run.outcome.trace.iter().enumerate().filter(|(_, event)| event.at <= run.seen_at)
         {
@@ -262,7 +262,7 @@ impl<M: Machine> RelevanceScores<'_, M> {
     /// Raises the relevance of messages that contain a long number, probably an identifier, from the
     /// violation's text. Retransmissions are ignored.
     fn mentions(&mut self) {
-        let (run, mut series, mut seen) = (self.run, RepeatPenalty::default(), BTreeSet::new());
+        let (run, mut series, mut seen) = (self.run, EventKindCounts::default(), BTreeSet::new());
         let mut identifiers = numbers(&run.violation.message);
         identifiers.retain(|number| number.len() >= IDENTIFIER_DIGITS_MIN);
         for message in run.messages.values().filter(|message| message.sent_at <= run.seen_at) {
@@ -315,7 +315,7 @@ impl<M: Machine> RelevanceScores<'_, M> {
     /// Raises the relevance of inputs that changed a node's state, especially recent ones and delayed
     /// messages.
     fn state_changes(&mut self) {
-        let (run, mut series) = (self.run, RepeatPenalty::default());
+        let (run, mut series) = (self.run, EventKindCounts::default());
         for (index, invocation) in run.outcome.invocations.iter().enumerate().rev() {
             let (old, new) = run.fields_around(index);
             if invocation.at > run.seen_at

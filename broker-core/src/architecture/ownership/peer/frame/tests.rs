@@ -1,13 +1,13 @@
 use super::{
-    AckCondition, ApplyResult, Bytes, DiskStatus, FeatureLevel, FeatureLevels, FencingToken, Frame,
-    GatewayId, Message, NodeId, Op, Owner, OwnerClaim, PeerHello, PeerStatus, PushedItem, Qos0Sequence,
-    QueuePos, Rc, ShardId, UnloggedMessage, UnloggedPublishId, UnloggedPublishItem,
+    ApplyResult, Bytes, DiskStatus, FeatureLevel, FeatureLevels, FencingToken, Frame, GatewayId,
+    LeaderTermCondition, Message, NodeId, Op, OwnerClaim, PeerHello, PeerStatus, PushedItem, Qos0Sequence,
+    QueuePos, Rc, SessionOwner, ShardId, UnloggedMessage, UnloggedPublishId, UnloggedPublishItem,
 };
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::{SessionEpoch, SessionId, Term};
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS};
-use crate::membership::{MemberChange, Refusal, ReplicaCountError};
+use crate::membership::{MemberChange, MemberChangeError, ReplicaCountError};
 use crate::replication::configuration::RaftConfig;
 use crate::shard::tests::attach_as;
 use crate::topic::TopicName;
@@ -32,7 +32,7 @@ pub(crate) fn check_golden_frames(new: &[(&str, Frame)]) {
 #[test]
 fn frame_encodings_are_stable() {
     let (shard, gateway) = (SHARD, GATEWAY);
-    let user = Owner::User("alice".into());
+    let user = SessionOwner::User("alice".into());
     let answer = ApplyResult::NotOwner { owner: user.clone() };
     let claim = OwnerClaim { user: user.clone(), takes_anonymous: false };
     let client_id = || "sensor 1".into();
@@ -50,7 +50,7 @@ fn frame_encodings_are_stable() {
     let unlogged_id = UnloggedPublishId { gateway, number: 300 };
     let messages = vec![UnloggedMessage { from: 0, number: 300, message: message.clone() }];
     let position = QueuePos(7);
-    let provided = Some(AckCondition { term: Term(2), votes: true });
+    let provided = Some(LeaderTermCondition { term: Term(2), votes: true });
     let publishes = vec![UnloggedPublishItem { session, message: message.clone() }];
     let voters = RaftConfig::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let push = Frame::Qos0PushFrom {
@@ -100,7 +100,10 @@ fn frame_encodings_are_stable() {
         ("Change", Frame::Change { request: 902, change: MemberChange::Replicas(5) }),
         (
             "Changed",
-            Frame::Changed { request: 902, result: Err(Refusal::ReplicaCount(ReplicaCountError::Zero)) },
+            Frame::Changed {
+                request: 902,
+                result: Err(MemberChangeError::ReplicaCount(ReplicaCountError::Zero)),
+            },
         ),
         ("Disk", Frame::Disk(DiskStatus { is_full: true, credit_bytes: 300, stalled: [(SHARD, 7)].into() })),
         (

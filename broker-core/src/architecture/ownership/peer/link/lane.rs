@@ -2,25 +2,29 @@
 
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, SegmentFrame};
-use crate::architecture::ownership::peer::link_frame::Lane;
+use crate::architecture::ownership::peer::link_frame::LinkLane;
 use crate::membership::{META, ShardMap};
 use crate::raft;
 
 impl Frame {
     /// The frame's lane. `None` for a control frame, which is small and overtakes all queued frames.
-    pub(super) fn lane(&self, placement: ShardMap) -> Option<Lane> {
+    pub(super) fn lane(&self, placement: ShardMap) -> Option<LinkLane> {
         Some(match self {
-            Frame::Raft { shard, message } => return raft::is_ordered(message).then_some(Lane::Log(*shard)),
+            Frame::Raft { shard, message } => {
+                return raft::is_ordered(message).then_some(LinkLane::Log(*shard));
+            }
             Frame::Segment(frame) => {
-                return (!matches!(**frame, SegmentFrame::Fetch(..))).then_some(Lane::Files);
+                return (!matches!(**frame, SegmentFrame::Fetch(..))).then_some(LinkLane::Files);
             }
             Frame::Admin(frame) => match &**frame {
                 AdminFrame::ChangeSettings { .. }
                 | AdminFrame::Export { .. }
-                | AdminFrame::MetadataRequest { .. } => Lane::ToLeader(META),
-                AdminFrame::SettingsChanged { .. } | AdminFrame::MetadataUpdate(_) => Lane::FromLeader(META),
-                AdminFrame::Exchanges { session, .. } => Lane::FromLeader(session.session_id.shard()),
-                AdminFrame::Exported { .. } => Lane::Files,
+                | AdminFrame::MetadataRequest { .. } => LinkLane::ToLeader(META),
+                AdminFrame::SettingsChanged { .. } | AdminFrame::MetadataUpdate(_) => {
+                    LinkLane::FromLeader(META)
+                }
+                AdminFrame::Exchanges { session, .. } => LinkLane::FromLeader(session.session_id.shard()),
+                AdminFrame::Exported { .. } => LinkLane::Files,
             },
             Frame::Request { shard, .. }
             | Frame::StreamQueue { shard, .. }
@@ -36,11 +40,13 @@ impl Frame {
             | Frame::UnloggedPublish { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. }
-            | Frame::Forward { to: shard, .. } => Lane::ToLeader(*shard),
-            Frame::DeferrableAppend { shard, .. } => Lane::Log(*shard),
-            Frame::SessionQueryInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
-            Frame::Yielded { session } => Lane::ToLeader(session.session_id.shard()),
-            Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
+            | Frame::Forward { to: shard, .. } => LinkLane::ToLeader(*shard),
+            Frame::DeferrableAppend { shard, .. } => LinkLane::Log(*shard),
+            Frame::SessionQueryInTerm { client_id, .. } => {
+                LinkLane::ToLeader(placement.session_shard(client_id))
+            }
+            Frame::Yielded { session } => LinkLane::ToLeader(session.session_id.shard()),
+            Frame::Change { .. } | Frame::Settled { .. } => LinkLane::ToLeader(META),
             // `LeaderAnnouncement` shares the lane of pushes, so that it cannot overtake the sender's pushes
             // of earlier terms. The gateway must still see those as stale, and drop them.
             Frame::LeaderAnnouncement { shard, .. }
@@ -62,12 +68,12 @@ impl Frame {
             | Frame::UnloggedPush { shard, .. }
             | Frame::LeaderCheck { shard, .. }
             | Frame::DelegateAnswer { shard, .. }
-            | Frame::Confirmed { to: shard, .. } => Lane::FromLeader(*shard),
-            Frame::PushBatch(batch) => Lane::FromLeader(batch.shard()),
+            | Frame::Confirmed { to: shard, .. } => LinkLane::FromLeader(*shard),
+            Frame::PushBatch(batch) => LinkLane::FromLeader(batch.shard()),
             Frame::Evicted { session } | Frame::Yield { session } => {
-                Lane::FromLeader(session.session_id.shard())
+                LinkLane::FromLeader(session.session_id.shard())
             }
-            Frame::EncodedMetadata(_) | Frame::Changed { .. } => Lane::FromLeader(META),
+            Frame::EncodedMetadata(_) | Frame::Changed { .. } => LinkLane::FromLeader(META),
             Frame::Retired9(retired)
             | Frame::Retired17(retired)
             | Frame::Retired18(retired)

@@ -21,7 +21,7 @@ pub(crate) use slow_member::SlowMembers;
 
 use super::PeerTable;
 use super::frame::{BadFrame, Frame};
-use super::link_frame::{Lane, LinkFrame};
+use super::link_frame::{LinkFrame, LinkLane};
 use crate::architecture::ownership::OwnershipNode;
 use crate::base::format::ByteArena;
 use crate::base::ids::{NodeId, ShardId};
@@ -68,12 +68,12 @@ impl PeerLinks {
 
     /// Whether a lease renewal that was sent to `leader` at `at` may have overtaken requests for `shard`.
     pub(crate) fn may_have_overtaken(&self, leader: NodeId, shard: ShardId, at: Instant) -> bool {
-        self.was_in_transit(leader, Lane::ToLeader(shard), at)
+        self.was_in_transit(leader, LinkLane::ToLeader(shard), at)
     }
 
     /// Whether a control frame that was sent to `peer` at `since` or later may have overtaken a frame of
     /// `lane`.
-    pub(super) fn was_in_transit(&self, peer: NodeId, lane: Lane, since: Instant) -> bool {
+    pub(super) fn was_in_transit(&self, peer: NodeId, lane: LinkLane, since: Instant) -> bool {
         self.0.get(&peer).is_some_and(|link| link.sender.was_in_transit(lane, since))
     }
 }
@@ -113,7 +113,7 @@ impl OwnershipNode {
         let out = &mut |bytes| self.peers.piggyback.send_encoded(from, bytes, turn);
         match frame {
             LinkFrame::Chunk { lane, is_last, bytes } => {
-                if lane == Lane::Files {
+                if lane == LinkLane::Files {
                     self.backlog.extend_deadlines(from, now);
                 }
                 return link.reassembly.add(lane, bytes, is_last);
@@ -144,7 +144,7 @@ impl OwnershipNode {
         now: Instant,
     ) -> bool {
         raft::is_heartbeat_response(message)
-            && self.peers.links.was_in_transit(from, Lane::Log(group), grace_start(now))
+            && self.peers.links.was_in_transit(from, LinkLane::Log(group), grace_start(now))
             && self.replicas.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
     }
 
@@ -171,7 +171,7 @@ impl OwnershipNode {
             link.sender.lanes_in_transit(grace_start(now)).map(move |lane| (*peer, lane))
         });
         for (peer, lane) in in_transit.collect::<Vec<_>>() {
-            if let Lane::Log(group) = lane
+            if let LinkLane::Log(group) = lane
                 && let Some(group) = self.replicas.group_mut(group)
             {
                 group.extend_snapshot_deadline(peer);

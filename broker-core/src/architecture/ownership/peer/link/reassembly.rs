@@ -1,6 +1,6 @@
 //! Joins the chunks that arrive on a link.
 
-use super::Lane;
+use super::LinkLane;
 use crate::architecture::ownership::peer::frame::BadFrame;
 use crate::codec::PACKET_BYTES_MAX;
 use bytes::Bytes;
@@ -11,14 +11,19 @@ const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
 
 /// The chunks of each lane's incomplete frame, and their total size.
 #[derive(Debug, Default)]
-pub(super) struct FrameReassembly(BTreeMap<Lane, (Vec<Bytes>, usize)>);
+pub(super) struct FrameReassembly(BTreeMap<LinkLane, (Vec<Bytes>, usize)>);
 
 impl FrameReassembly {
     /// Adds a chunk, and returns the frame that it completes.
     ///
     /// # Errors
     /// If the frame is larger than any that a member sends. Its chunks so far are dropped.
-    pub(super) fn add(&mut self, lane: Lane, chunk: Bytes, is_last: bool) -> Result<Option<Bytes>, BadFrame> {
+    pub(super) fn add(
+        &mut self,
+        lane: LinkLane,
+        chunk: Bytes,
+        is_last: bool,
+    ) -> Result<Option<Bytes>, BadFrame> {
         let (mut chunks, before) = self.0.remove(&lane).unwrap_or_default();
         let bytes = before + chunk.len();
         if bytes > FRAME_BYTES_MAX || chunk.is_empty() {

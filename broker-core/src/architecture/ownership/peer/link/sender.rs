@@ -1,7 +1,7 @@
 //! The sending side of a link. It queues frames by lane, and interleaves the lanes in chunks.
 
-use super::Lane;
 use super::LinkFrame;
+use super::LinkLane;
 use super::window::SendWindow;
 use crate::base::ids::ShardId;
 use crate::base::time::Instant;
@@ -21,12 +21,12 @@ const LARGEST_FRAMES_MIN: usize = 4;
 pub(super) struct LinkSender {
     window: SendWindow,
     /// The lanes that have ever had to queue a frame.
-    lanes: BTreeMap<Lane, LaneQueue>,
+    lanes: BTreeMap<LinkLane, LaneQueue>,
     /// Lanes that were idle, and are served first. As in FQ-CoDel, a lane counts as idle only after it has
     /// found nothing to send in its turn, so sparse lanes cannot starve the others.
-    fresh: VecDeque<Lane>,
+    fresh: VecDeque<LinkLane>,
     /// The other lanes, in round-robin order.
-    rotation: VecDeque<Lane>,
+    rotation: VecDeque<LinkLane>,
     queued_bytes: usize,
     /// The size of the largest frame since the backlog began.
     largest_bytes: usize,
@@ -53,7 +53,7 @@ impl LinkSender {
     /// dropped if an equal one is still queued.
     pub(super) fn send(
         &mut self,
-        lane: Lane,
+        lane: LinkLane,
         frame: Bytes,
         is_unique: bool,
         now: Instant,
@@ -101,21 +101,21 @@ impl LinkSender {
         self.queued_bytes > 0
     }
 
-    pub(super) fn is_queueing(&self, lane: Lane) -> bool {
+    pub(super) fn is_queueing(&self, lane: LinkLane) -> bool {
         self.lanes.get(&lane).is_some_and(|queue| !queue.frames.is_empty())
     }
 
     /// The groups with queued entries or snapshot pieces.
     pub(super) fn queued_logs(&self) -> impl Iterator<Item = ShardId> {
         self.lanes.iter().filter_map(|(lane, queue)| match lane {
-            Lane::Log(group) if !queue.frames.is_empty() => Some(*group),
+            LinkLane::Log(group) if !queue.frames.is_empty() => Some(*group),
             _ => None,
         })
     }
 
     /// Drops the queued frames of a group's log, except one whose first chunks have been sent.
     pub(super) fn discard_log(&mut self, group: ShardId) {
-        let Some(queue) = self.lanes.get_mut(&Lane::Log(group)) else { return };
+        let Some(queue) = self.lanes.get_mut(&LinkLane::Log(group)) else { return };
         let begun = usize::from(queue.sent_bytes > 0);
         self.queued_bytes -= queue.frames.drain(begun..).map(|frame| frame.len()).sum::<usize>();
         queue.is_behind &= begun > 0;
@@ -124,7 +124,7 @@ impl LinkSender {
     /// The groups whose entries or snapshots need more than their share of the link.
     pub(super) fn lagging_logs(&self) -> impl Iterator<Item = ShardId> {
         self.lanes.iter().filter_map(|(lane, queue)| match lane {
-            Lane::Log(group) if queue.is_behind => Some(*group),
+            LinkLane::Log(group) if queue.is_behind => Some(*group),
             _ => None,
         })
     }
@@ -135,14 +135,14 @@ impl LinkSender {
     }
 
     /// Whether a frame of `lane` that had to queue was still on its way at `since` or later.
-    pub(super) fn was_in_transit(&self, lane: Lane, since: Instant) -> bool {
+    pub(super) fn was_in_transit(&self, lane: LinkLane, since: Instant) -> bool {
         self.lanes.get(&lane).is_some_and(|queue| {
             !queue.frames.is_empty() || queue.end > self.window.acked() || queue.acked_at >= Some(since)
         })
     }
 
     /// The lanes for which [`LinkSender::was_in_transit`] holds.
-    pub(super) fn lanes_in_transit(&self, since: Instant) -> impl Iterator<Item = Lane> {
+    pub(super) fn lanes_in_transit(&self, since: Instant) -> impl Iterator<Item = LinkLane> {
         self.lanes.keys().copied().filter(move |lane| self.was_in_transit(*lane, since))
     }
 
@@ -179,7 +179,7 @@ impl LinkSender {
 impl LaneQueue {
     /// Takes the next frame, or a chunk of it if it exceeds `bytes_max`. Also returns the size of the
     /// content.
-    fn take(&mut self, lane: Lane, bytes_max: usize) -> Option<(Bytes, usize)> {
+    fn take(&mut self, lane: LinkLane, bytes_max: usize) -> Option<(Bytes, usize)> {
         let (frame, start) = (self.frames.front()?, self.sent_bytes);
         let end = frame.len().min(start + bytes_max);
         let (bytes, is_last) = (frame.slice(start..end), end == frame.len());

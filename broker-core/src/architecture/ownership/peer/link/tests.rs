@@ -1,12 +1,16 @@
-use super::{Bytes, Frame, FrameReassembly, Instant, Lane, LinkFrame, LinkSender, ShardId};
+use super::{Bytes, Frame, FrameReassembly, Instant, LinkFrame, LinkLane, LinkSender, ShardId};
 use crate::architecture::ownership::peer::frame::tests::check_golden_frames;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::membership::ShardMap;
 use std::collections::{BTreeMap, VecDeque};
 
-const LANES: [Lane; 4] =
-    [Lane::Log(ShardId(0)), Lane::ToLeader(ShardId(0)), Lane::FromLeader(ShardId(0)), Lane::Files];
+const LANES: [LinkLane; 4] = [
+    LinkLane::Log(ShardId(0)),
+    LinkLane::ToLeader(ShardId(0)),
+    LinkLane::FromLeader(ShardId(0)),
+    LinkLane::Files,
+];
 
 /// A sender and its peer. The first byte of a test frame is the index of its lane, which no version byte is.
 #[derive(Default)]
@@ -101,10 +105,10 @@ fn excessive_backlog_goes_to_the_driver() {
 #[test]
 fn oversized_frames_and_unknown_lanes_are_refused() {
     let (mut reassembly, chunk) = (FrameReassembly::default(), frame(0, 1 << 20));
-    assert!(reassembly.add(Lane::Files, Bytes::new(), false).is_err());
-    assert!((0..300).any(|_| reassembly.add(Lane::Files, chunk.clone(), false).is_err()));
-    assert!(Lane::Log(ShardId(3)).is_valid(ShardMap::new(4)));
-    assert!(!Lane::ToLeader(ShardId(4)).is_valid(ShardMap::new(4)));
+    assert!(reassembly.add(LinkLane::Files, Bytes::new(), false).is_err());
+    assert!((0..300).any(|_| reassembly.add(LinkLane::Files, chunk.clone(), false).is_err()));
+    assert!(LinkLane::Log(ShardId(3)).is_valid(ShardMap::new(4)));
+    assert!(!LinkLane::ToLeader(ShardId(4)).is_valid(ShardMap::new(4)));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{ModelSession, ModelSessions, copy_for, shared_filter};
 use crate::check::fault_free::reference::choices::ChoicePath;
-use crate::check::fault_free::reference::journal::ModelNote;
+use crate::check::fault_free::reference::journal::JournalEntry;
 use crate::check::fault_free::reference::queue::{ModelDelivery, ModelMessage};
 use broker_core::codec::packet::QoS;
 use bytestring::ByteString;
@@ -98,7 +98,7 @@ impl ModelSessions {
         let candidates: Vec<Option<ByteString>> = candidates.chain(may_wait.then_some(None)).collect();
         let Some(client_id) = choices.pick(&candidates)? else {
             self.note(|| {
-                ModelNote::message(&message.packet, format!("it may wait in the queue of '{group}'"))
+                JournalEntry::message(&message.packet, format!("it may wait in the queue of '{group}'"))
             });
             // A message that a member has returned is older than the waiting ones, so it goes before them.
             let place = if expected.ordered { None } else { self.waiting.iter().position(|it| it.ordered) };
@@ -117,7 +117,7 @@ impl ModelSessions {
             let expected = pending.remove(index);
             if !self.by_client.values().any(|session| session.subscriptions.contains_key(&expected.group)) {
                 self.note(|| {
-                    ModelNote::message(
+                    JournalEntry::message(
                         &expected.message.packet,
                         format!("'{}' ended with it", expected.group),
                     )
@@ -179,7 +179,9 @@ impl ModelSessions {
 
     fn assign(&mut self, expected: &PendingGroupMessage, client_id: &ByteString) -> bool {
         let PendingGroupMessage { group, message, ordered, optional } = expected;
-        self.note(|| ModelNote::message(&message.packet, format!("'{group}' may have chosen '{client_id}'")));
+        self.note(|| {
+            JournalEntry::message(&message.packet, format!("'{group}' may have chosen '{client_id}'"))
+        });
         let member = self.get(client_id);
         let copy = copy_for(message, &[member.subscriptions[group]]).expect("there is a subscription");
         member.push(ModelDelivery {

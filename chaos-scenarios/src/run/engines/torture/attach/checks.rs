@@ -2,7 +2,7 @@
 
 use super::probe::{ANSWER_TIMEOUT, ProbeClient, ProbeFailure, ProbeFailureKind, retry};
 use super::recipe::Cluster;
-use crate::run::engines::torture::features::Feature;
+use crate::run::engines::torture::features::OptionalFeature;
 use crate::run::engines::torture::namespace::{self, Namespace};
 use broker_core::codec::{QoS, Version};
 use broker_core::ids::NodeId;
@@ -140,7 +140,7 @@ impl ClusterChecks<'_> {
 
     /// Sends a message from the next node to a subscriber at `node`.
     fn round_trip(self, node: NodeId, version: Version) -> Result<(), ProbeFailure> {
-        let qos = if self.lacks(Feature::Qos2) { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
+        let qos = if self.lacks(OptionalFeature::Qos2) { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
         let mut subscriber = self.connect(node, version, "a")?;
         subscriber.subscribe(&self.namespace.filter("#"), qos)?;
         let next = NodeId(node.0 % u32::from(self.cluster.common.nodes) + 1);
@@ -191,10 +191,10 @@ impl ClusterChecks<'_> {
     }
 
     fn newest_version(self) -> Version {
-        if self.lacks(Feature::Mqtt5) { Version::V3 } else { Version::V5 }
+        if self.lacks(OptionalFeature::Mqtt5) { Version::V3 } else { Version::V5 }
     }
 
-    fn lacks(self, feature: Feature) -> bool {
+    fn lacks(self, feature: OptionalFeature) -> bool {
         self.cluster.common.missing_features().any(|missing| missing == feature)
     }
 }

@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The effect of one command. The variants are in the order of healing, because a command for a link may
 /// need its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Disruption {
+pub(super) enum InjectedEffect {
     Pause(NodeId),
     Kill(NodeId),
     /// `node` drops the traffic from `peer`.
@@ -38,15 +38,15 @@ pub(super) enum Disruption {
     },
 }
 
-impl Disruption {
+impl InjectedEffect {
     /// The effects of a fault. There are none if the fault concerns a client.
-    pub(super) fn of(cluster: &Cluster, kind: &FaultKind) -> Vec<Disruption> {
+    pub(super) fn of(cluster: &Cluster, kind: &FaultKind) -> Vec<InjectedEffect> {
         match *kind {
-            FaultKind::Kill { node } | FaultKind::PowerLoss { node } => vec![Disruption::Kill(node)],
-            FaultKind::Pause { node } => vec![Disruption::Pause(node)],
+            FaultKind::Kill { node } | FaultKind::PowerLoss { node } => vec![InjectedEffect::Kill(node)],
+            FaultKind::Pause { node } => vec![InjectedEffect::Pause(node)],
             _ => {
                 let cut = cluster.links().into_iter().filter(|(node, peer)| kind.cuts(*peer, *node));
-                cut.map(|(node, peer)| Disruption::Block { node, peer }).collect()
+                cut.map(|(node, peer)| InjectedEffect::Block { node, peer }).collect()
             }
         }
     }
@@ -54,9 +54,9 @@ impl Disruption {
     /// The command that injects this effect, and the command that heals it.
     pub(super) fn commands(self, cluster: &Cluster) -> [String; 2] {
         let (commands, node, peer) = match self {
-            Disruption::Pause(node) => (&cluster.pause, node, node),
-            Disruption::Kill(node) => (&cluster.kill, node, node),
-            Disruption::Block { node, peer } => (&cluster.block, node, peer),
+            InjectedEffect::Pause(node) => (&cluster.pause, node, node),
+            InjectedEffect::Kill(node) => (&cluster.kill, node, node),
+            InjectedEffect::Block { node, peer } => (&cluster.block, node, peer),
         };
         let commands = commands.as_ref().expect("scenarios keep only the faults that the recipe can inject");
         [&commands.inject, &commands.heal].map(|command| cluster.fill(command, node, peer))
@@ -67,7 +67,7 @@ impl Disruption {
 pub(super) fn schedule<'a>(cluster: &Cluster, scenario: &'a Scenario) -> Vec<(Instant, bool, &'a Fault)> {
     let mut events = Vec::new();
     for fault in
-        scenario.faults_that_happen().filter(|fault| !Disruption::of(cluster, &fault.kind).is_empty())
+        scenario.faults_that_happen().filter(|fault| !InjectedEffect::of(cluster, &fault.kind).is_empty())
     {
         let until = fault.until.min(scenario.phases.heal_at()).max(fault.from + Duration::from_nanos(1));
         events.extend([(fault.from, true, fault), (until, false, fault)]);
@@ -82,11 +82,11 @@ pub(super) struct FaultInjector<'a> {
     cluster: &'a Cluster,
     begun: std::time::Instant,
     /// The effects whose injection was attempted, and whose healing command has not succeeded yet.
-    active: BTreeSet<Disruption>,
+    active: BTreeSet<InjectedEffect>,
     /// The active effects that were not seen. Their healing commands may rightly fail.
-    unconfirmed: BTreeSet<Disruption>,
+    unconfirmed: BTreeSet<InjectedEffect>,
     /// The effects whose healing command has run.
-    healed: BTreeSet<Disruption>,
+    healed: BTreeSet<InjectedEffect>,
     pub(super) log: FaultLog,
 }
 
@@ -130,13 +130,15 @@ impl<'a> FaultInjector<'a> {
     /// Heals and injects until exactly the effects of `faults` are active.
     fn apply(&mut self, faults: &[&Fault], is_stopped: &dyn Fn() -> bool) -> Result<(), String> {
         let all: BTreeSet<_> =
-            faults.iter().flat_map(|fault| Disruption::of(self.cluster, &fault.kind)).collect_btree();
+            faults.iter().flat_map(|fault| InjectedEffect::of(self.cluster, &fault.kind)).collect_btree();
         let mut wanted = all.clone();
-        wanted.retain(|it| !matches!(it, Disruption::Pause(node) if all.contains(&Disruption::Kill(*node))));
+        wanted.retain(
+            |it| !matches!(it, InjectedEffect::Pause(node) if all.contains(&InjectedEffect::Kill(*node))),
+        );
         let over = &self.active - &wanted;
         over.iter().try_for_each(|disruption| self.undo(*disruption))?;
         for disruption in over {
-            let Disruption::Kill(node) = disruption else { continue };
+            let InjectedEffect::Kill(node) = disruption else { continue };
             self.await_healed(disruption, self.cluster.shell.timeout)?;
             let now = self.now();
             self.record(now, EventKind::NodeUp { node });
@@ -155,9 +157,9 @@ impl<'a> FaultInjector<'a> {
             self.active.insert(disruption);
             self.unconfirmed.insert(disruption);
             match disruption {
-                Disruption::Kill(node) => self.kill(node, &command)?,
-                Disruption::Pause(node) => self.pause(node, &command)?,
-                Disruption::Block { node, peer } => {
+                InjectedEffect::Kill(node) => self.kill(node, &command)?,
+                InjectedEffect::Pause(node) => self.pause(node, &command)?,
+                InjectedEffect::Block { node, peer } => {
                     self.cluster.shell.run(&command, &mut || {})?;
                     blocks.push((command, self.link_check(node, peer)));
                 }
@@ -204,7 +206,7 @@ impl<'a> FaultInjector<'a> {
         Err(no_effect(command, &format!("node {} still answers", node.0)))
     }
 
-    fn undo(&mut self, disruption: Disruption) -> Result<(), String> {
+    fn undo(&mut self, disruption: InjectedEffect) -> Result<(), String> {
         self.cluster.shell.run(&disruption.commands(self.cluster)[1], &mut || {})?;
         self.active.remove(&disruption);
         self.healed.insert(disruption);
@@ -212,17 +214,17 @@ impl<'a> FaultInjector<'a> {
     }
 
     /// Waits until the effect is gone. Pauses and links can be checked only when no other fault is active.
-    fn await_healed(&self, disruption: Disruption, timeout: Duration) -> Result<(), String> {
+    fn await_healed(&self, disruption: InjectedEffect, timeout: Duration) -> Result<(), String> {
         let (is_healed, symptom) = match disruption {
-            Disruption::Kill(node) => (
+            InjectedEffect::Kill(node) => (
                 wait_until(timeout, &mut || self.cluster.endpoints.connect_tcp(node, SILENCE).is_ok()),
                 format!("node {} does not listen", node.0),
             ),
-            Disruption::Pause(node) => (
+            InjectedEffect::Pause(node) => (
                 wait_until(timeout, &mut || self.checks.answers(node, ANSWER_TIMEOUT)),
                 format!("node {} does not answer", node.0),
             ),
-            Disruption::Block { node, peer } => {
+            InjectedEffect::Block { node, peer } => {
                 let check = self.link_check(node, peer);
                 let is_up = wait_until(timeout, &mut || self.cluster.shell.run(&check, &mut || {}).is_ok());
                 (is_up, format!("`{}` fails", plain(&check)))

@@ -18,7 +18,7 @@ pub(crate) use measure::MeasuredCluster;
 pub(crate) use recipe::Cluster;
 
 use super::namespace::Namespace;
-use super::{PARTITION_FAMILY, PAUSE_FAMILY, RunAttempt, portable};
+use super::{JudgedRun, PARTITION_FAMILY, PAUSE_FAMILY, portable};
 use crate::generate::families::{self, ScenarioFamily};
 use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use broker_core::ids::NodeId;
@@ -39,7 +39,7 @@ const RESPONSE_TIMEOUT_MS_MIN: u64 = 3_000;
 
 /// The runs of one command on a running cluster.
 #[derive(Debug)]
-pub(crate) struct AttachedCampaign<'a> {
+pub(crate) struct LiveClusterCampaign<'a> {
     cluster: &'a Cluster,
     namespace: Namespace,
     /// The family and the seed of each run.
@@ -55,14 +55,14 @@ pub(crate) struct AttachedCampaign<'a> {
 #[derive(Debug)]
 pub(crate) struct RunResult {
     /// The verdict. `None` if the run was stopped, or a fault could not be injected or healed.
-    pub attempt: Option<RunAttempt>,
+    pub attempt: Option<JudgedRun>,
     /// The number of faults that were skipped, because earlier commands took too long.
     pub skipped: usize,
     /// The errors of the run, the healing and the cleanup. After an error, no other run may follow.
     pub errors: Vec<String>,
 }
 
-impl<'a> AttachedCampaign<'a> {
+impl<'a> LiveClusterCampaign<'a> {
     /// Plans the seeds of `family`, or of all families that apply, in rotation. Does not contact the cluster.
     ///
     /// # Errors
@@ -93,7 +93,7 @@ impl<'a> AttachedCampaign<'a> {
         let namespace = Namespace::random(&cluster.client_prefix, &cluster.topic_prefix)?;
         let (runs, plan) = (runs.collect(), CampaignPlan::default());
         let mut campaign =
-            AttachedCampaign { cluster, namespace, runs, plan, latency: LATENCY_MIN, begun: 0 };
+            LiveClusterCampaign { cluster, namespace, runs, plan, latency: LATENCY_MIN, begun: 0 };
         for (family, seed) in &campaign.runs {
             let scenario = campaign.scenario(family, *seed)?;
             campaign.plan.add(cluster, &scenario);
@@ -139,7 +139,7 @@ impl<'a> AttachedCampaign<'a> {
             run_and_clean_up(self.cluster, &namespace, &mut scenario, None, stop);
         let attempt = performed.map(|(mut outcome, _)| {
             let trial = portable::judge(&self.cluster.common, family, &scenario, &mut outcome);
-            RunAttempt { scenario, outcome, trial }
+            JudgedRun { scenario, outcome, trial }
         });
         RunResult { attempt, skipped, errors }
     }

@@ -1,7 +1,7 @@
 //! The plan that the user confirms before the first fault.
 
 use super::checks::RequiredFeatures;
-use super::injector::{Disruption, schedule};
+use super::injector::{InjectedEffect, schedule};
 use super::recipe::Cluster;
 use crate::run::engines::torture::namespace::{self, Namespace};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -45,11 +45,11 @@ impl CampaignPlan {
                 down.remove(&fault.id);
                 continue;
             }
-            for (position, disruption) in Disruption::of(cluster, &fault.kind).into_iter().enumerate() {
+            for (position, disruption) in InjectedEffect::of(cluster, &fault.kind).into_iter().enumerate() {
                 let (kind, node) = match disruption {
-                    Disruption::Kill(node) => (0, node),
-                    Disruption::Pause(node) => (1, node),
-                    Disruption::Block { node, .. } => (2, node),
+                    InjectedEffect::Kill(node) => (0, node),
+                    InjectedEffect::Pause(node) => (1, node),
+                    InjectedEffect::Block { node, .. } => (2, node),
                 };
                 self.faults[kind] += usize::from(position == 0);
                 self.targets[kind].insert(node.0);

@@ -1,18 +1,18 @@
 //! The routes that test the delivery of alerts, and list their history.
 
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::member::alert_history::{ListAlertRecords, newest_first};
 use crate::alerts::{AlertTestReport, test_destinations};
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::admin_types::v1::{List, PageQuery};
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 
 pub(in crate::admin_api::v1) async fn test(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<AlertTestReport>, ApiError> {
@@ -21,7 +21,7 @@ pub(in crate::admin_api::v1) async fn test(
 }
 
 pub(in crate::admin_api::v1) async fn history(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<AlertRecord>>, ApiError> {

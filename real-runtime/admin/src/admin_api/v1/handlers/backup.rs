@@ -1,7 +1,7 @@
 //! The routes through which `quorate backup` and `quorate restore` send their steps. A request is a
 //! [`BackupRequest`] in postcard's encoding, and the response is its result.
 
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::ids::ShardId;
 use broker_core::internal::admin::{AdminCommand, AdminError, AdminOutcome};
@@ -14,7 +14,7 @@ use serde_json::json;
 /// Maximum size of a restore request: the largest MQTT packet, plus 1 MiB for the rest of its batch.
 pub(in crate::admin_api::v1) const RESTORE_BYTES_MAX: usize = 257 << 20;
 
-pub(in crate::admin_api::v1) async fn backup(call: Call, (): (), body: Bytes) -> Result<Bytes, ApiError> {
+pub(in crate::admin_api::v1) async fn backup(call: ApiCall, (): (), body: Bytes) -> Result<Bytes, ApiError> {
     let request = decode(&body)?;
     match request {
         BackupRequest::Restore(..) => return Err(ApiError::bad_request("send this step to /api/v1/restore")),
@@ -26,7 +26,7 @@ pub(in crate::admin_api::v1) async fn backup(call: Call, (): (), body: Bytes) ->
     Ok(execute(&call, request).await)
 }
 
-pub(in crate::admin_api::v1) async fn restore(call: Call, (): (), body: Bytes) -> Result<Bytes, ApiError> {
+pub(in crate::admin_api::v1) async fn restore(call: ApiCall, (): (), body: Bytes) -> Result<Bytes, ApiError> {
     let request = decode(&body)?;
     match &request {
         BackupRequest::Restore(shard, RestoreOp::Begin { .. }) => {
@@ -47,7 +47,7 @@ fn decode(body: &[u8]) -> Result<BackupRequest, ApiError> {
     })
 }
 
-async fn execute(call: &Call, request: BackupRequest) -> Bytes {
+async fn execute(call: &ApiCall, request: BackupRequest) -> Bytes {
     let result: Result<BackupResponse, AdminError> =
         Node::execute_command(call.node(), AdminCommand::Backup(request)).await.and_then(|outcome| {
             match outcome {

@@ -3,7 +3,7 @@
 use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::balancing::{MovableClients, run_round};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use hyper::StatusCode;
 use quorate_common::admin_types::to_json;
@@ -19,7 +19,7 @@ use quorate_node::queries::sessions::LookupClient;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: ClientsQuery,
     (): (),
 ) -> Result<Json<List<Connection>>, ApiError> {
@@ -37,7 +37,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn show(
-    call: Call,
+    call: ApiCall,
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<ConnectionDetails>, ApiError> {
@@ -64,7 +64,7 @@ pub(in crate::admin_api::v1) async fn show(
 }
 
 pub(in crate::admin_api::v1) async fn kick(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(selector): Json<ClientSelector>,
 ) -> Result<Json<KickResult>, ApiError> {
@@ -85,7 +85,7 @@ pub(in crate::admin_api::v1) async fn kick(
 }
 
 pub(in crate::admin_api::v1) async fn balance(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<BalanceRequest>,
 ) -> Result<Json<BalanceReport>, ApiError> {

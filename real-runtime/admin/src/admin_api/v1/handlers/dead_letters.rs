@@ -1,7 +1,7 @@
 //! The routes for the dead letters of bridges and sessions.
 
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::internal::admin::store_of_session;
 use quorate_common::admin_types::v1::bridges::{
@@ -12,7 +12,7 @@ use quorate_common::admin_types::v1::sessions::SessionDeadLetterQuery;
 use quorate_common::admin_types::v1::{List, Role};
 use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetters};
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Visibility;
+use quorate_node::queries::payload::PayloadVisibility;
 use serde_json::json;
 
 /// The maximum number of bytes of each payload that a response shows to the admin role.
@@ -22,7 +22,7 @@ const SESSION_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 const NO_SUCH_MESSAGE: &str = "dead letter of this bridge has this ID";
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: DeadLetterQuery,
     (): (),
 ) -> Result<Json<List<DeadLetter>>, ApiError> {
@@ -30,7 +30,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn list_of_session(
-    call: Call,
+    call: ApiCall,
     SessionDeadLetterQuery { id, limit, cursor }: SessionDeadLetterQuery,
     (): (),
 ) -> Result<Json<List<DeadLetter>>, ApiError> {
@@ -39,7 +39,7 @@ pub(in crate::admin_api::v1) async fn list_of_session(
 }
 
 pub(in crate::admin_api::v1) async fn discard_of_session(
-    call: Call,
+    call: ApiCall,
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
@@ -47,13 +47,13 @@ pub(in crate::admin_api::v1) async fn discard_of_session(
 }
 
 async fn read(
-    call: &Call,
+    call: &ApiCall,
     query: DeadLetterQuery,
     bytes_max: usize,
 ) -> Result<Json<List<DeadLetter>>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Visibility::Bytes(bytes_max),
-        Role::Monitor => Visibility::Nothing,
+        Role::Admin => PayloadVisibility::Bytes(bytes_max),
+        Role::Monitor => PayloadVisibility::Nothing,
     };
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
     let request = ListDeadLetters { bridge: query.bridge, reveal, pager };
@@ -63,7 +63,7 @@ async fn read(
 }
 
 pub(in crate::admin_api::v1) async fn resend(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(selection): Json<DeadLetterSelection>,
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
@@ -71,7 +71,7 @@ pub(in crate::admin_api::v1) async fn resend(
 }
 
 pub(in crate::admin_api::v1) async fn discard(
-    call: Call,
+    call: ApiCall,
     selection: DeadLetterSelection,
     (): (),
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
@@ -79,13 +79,14 @@ pub(in crate::admin_api::v1) async fn discard(
 }
 
 async fn remove(
-    call: &Call,
+    call: &ApiCall,
     selection: DeadLetterSelection,
     resends: bool,
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
     call.audit(json!({ "bridge": selection.bridge, "id": selection.id }));
     let pager = Pager { limit: 1, after: None };
-    let oldest = ListDeadLetters { bridge: selection.bridge.clone(), reveal: Visibility::Nothing, pager };
+    let oldest =
+        ListDeadLetters { bridge: selection.bridge.clone(), reveal: PayloadVisibility::Nothing, pager };
     let members = call.cluster().read_shards(&oldest).await;
     if !members.has_all_shards {
         return Err(ApiError::unavailable("a shard has no leader; check `quorate members`, and try again"));

@@ -3,7 +3,7 @@
 use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::clients::IdQuery;
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 const SUMMARY_LIFETIME: Duration = Duration::from_secs(3);
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: DevicesQuery,
     (): (),
 ) -> Result<Json<List<Device>>, ApiError> {
@@ -35,7 +35,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn problems(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Device>>, ApiError> {
@@ -47,7 +47,7 @@ pub(in crate::admin_api::v1) async fn problems(
 }
 
 pub(in crate::admin_api::v1) async fn summary(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<DeviceSummary>, ApiError> {
@@ -68,7 +68,7 @@ pub(in crate::admin_api::v1) async fn summary(
 }
 
 pub(in crate::admin_api::v1) async fn unused_users(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<String>>, ApiError> {
@@ -80,7 +80,7 @@ pub(in crate::admin_api::v1) async fn unused_users(
 }
 
 pub(in crate::admin_api::v1) async fn forget(
-    call: Call,
+    call: ApiCall,
     query: ForgetQuery,
     (): (),
 ) -> Result<Json<ForgetResult>, ApiError> {
@@ -105,7 +105,7 @@ pub(in crate::admin_api::v1) async fn forget(
 }
 
 pub(in crate::admin_api::v1) async fn show(
-    call: Call,
+    call: ApiCall,
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<Device>, ApiError> {
@@ -115,7 +115,7 @@ pub(in crate::admin_api::v1) async fn show(
 }
 
 pub(in crate::admin_api::v1) async fn list_topics(
-    call: Call,
+    call: ApiCall,
     query: TopicTreeQuery,
     (): (),
 ) -> Result<Json<List<TopicNode>>, ApiError> {
@@ -132,7 +132,7 @@ pub(in crate::admin_api::v1) async fn list_topics(
 }
 
 pub(in crate::admin_api::v1) async fn show_topic(
-    call: Call,
+    call: ApiCall,
     TopicQuery { topic }: TopicQuery,
     (): (),
 ) -> Result<Json<TopicValue>, ApiError> {
@@ -145,7 +145,7 @@ pub(in crate::admin_api::v1) async fn show_topic(
     Ok(Json(value))
 }
 
-pub(super) fn with_view<T>(call: &Call, read: impl FnOnce(&DeviceView<'_>) -> T) -> T {
+pub(super) fn with_view<T>(call: &ApiCall, read: impl FnOnce(&DeviceView<'_>) -> T) -> T {
     let mut reachable = call.cluster().connected_peers();
     reachable.push(call.cluster().own_id());
     let now_ms = cluster_time_ms(call.node());

@@ -4,7 +4,7 @@
 //! status queries and membership changes, and never member calls.
 
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use quorate_node::peer::frames::HEADER_BYTES;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<MemberAddresses>, ApiError> {
@@ -23,7 +23,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn view(
-    call: Call,
+    call: ApiCall,
     query: MemberViewQuery,
     (): (),
 ) -> Result<Bytes, ApiError> {
@@ -37,7 +37,7 @@ pub(in crate::admin_api::v1) async fn view(
 }
 
 pub(in crate::admin_api::v1) async fn change(
-    call: Call,
+    call: ApiCall,
     target: RelayTarget,
     body: Bytes,
 ) -> Result<Bytes, ApiError> {
@@ -50,7 +50,7 @@ pub(in crate::admin_api::v1) async fn change(
     relay(&call, target.node, &AdminRequest::Change(change)).await
 }
 
-async fn relay(call: &Call, node: u32, request: &AdminRequest) -> Result<Bytes, ApiError> {
+async fn relay(call: &ApiCall, node: u32, request: &AdminRequest) -> Result<Bytes, ApiError> {
     let mut response = call.cluster().relay(NodeId(node), request).await.map_err(ApiError::unavailable)?;
     match &mut response {
         // The settings contain password hashes.

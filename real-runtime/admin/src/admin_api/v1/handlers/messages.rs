@@ -1,7 +1,7 @@
 //! The routes for retained messages, subscriptions and publishing.
 
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +20,7 @@ use quorate_common::admin_types::v1::{List, Role};
 use quorate_common::config::Config;
 use quorate_node::node::Node;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Visibility;
+use quorate_node::queries::payload::PayloadVisibility;
 use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::topics::{CountFilters, ListRetained, parse_filter, topic_key};
 use serde_json::json;
@@ -34,27 +34,27 @@ const DELETED_MAX: usize = 10_000;
 const DELETE_WINDOW: usize = 250;
 
 pub(in crate::admin_api::v1) async fn list_retained(
-    call: Call,
+    call: ApiCall,
     query: RetainedQuery,
     (): (),
 ) -> Result<Json<List<MessageDetails>>, ApiError> {
     let request = ListRetained {
         filter: query.filter.filter(|filter| !filter.is_empty()),
         search: SearchTerm::parse(query.search)?,
-        reveal: Visibility::Preview,
+        reveal: PayloadVisibility::Preview,
         pager: Pager::new(query.limit, query.cursor.as_deref())?,
     };
     read_retained(&call, &request).await.map(Json)
 }
 
 pub(in crate::admin_api::v1) async fn show_retained(
-    call: Call,
+    call: ApiCall,
     TopicQuery { topic }: TopicQuery,
     (): (),
 ) -> Result<Json<MessageDetails>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Visibility::Bytes(RETAINED_PAYLOAD_BYTES_MAX),
-        Role::Monitor => Visibility::Preview,
+        Role::Admin => PayloadVisibility::Bytes(RETAINED_PAYLOAD_BYTES_MAX),
+        Role::Monitor => PayloadVisibility::Preview,
     };
     let list = read_retained(&call, &first_matches(parse_topic(&topic)?.to_string(), reveal, 1)).await?;
     let message = list.items.into_iter().next();
@@ -63,12 +63,12 @@ pub(in crate::admin_api::v1) async fn show_retained(
 
 /// Deletes retained messages as a client does, by publishing an empty retained message to each topic.
 pub(in crate::admin_api::v1) async fn delete_retained(
-    call: Call,
+    call: ApiCall,
     FilterQuery { filter }: FilterQuery,
     (): (),
 ) -> Result<Json<RetainedDeleted>, ApiError> {
     call.audit(json!({ "filter": filter }));
-    let list = read_retained(&call, &first_matches(filter, Visibility::Nothing, DELETED_MAX)).await?;
+    let list = read_retained(&call, &first_matches(filter, PayloadVisibility::Nothing, DELETED_MAX)).await?;
     if !list.is_complete {
         return Err(ApiError::unavailable(
             "a shard could not be read, so nothing was deleted; check `quorate members`, and try again",
@@ -94,7 +94,7 @@ pub(in crate::admin_api::v1) async fn delete_retained(
 }
 
 pub(in crate::admin_api::v1) async fn list_subscriptions(
-    call: Call,
+    call: ApiCall,
     query: SubscriptionsQuery,
     (): (),
 ) -> Result<Json<List<Subscription>>, ApiError> {
@@ -119,7 +119,7 @@ pub(in crate::admin_api::v1) fn publish_bytes_max(config: &Config) -> usize {
 }
 
 pub(in crate::admin_api::v1) async fn publish(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<PublishRequest>,
 ) -> Result<Json<PublishResult>, ApiError> {
@@ -140,7 +140,13 @@ pub(in crate::admin_api::v1) async fn publish(
     Ok(Json(PublishResult { topic: request.topic, bytes }))
 }
 
-async fn send(call: &Call, topic: TopicName, payload: Bytes, qos: QoS, retain: bool) -> Result<(), ApiError> {
+async fn send(
+    call: &ApiCall,
+    topic: TopicName,
+    payload: Bytes,
+    qos: QoS,
+    retain: bool,
+) -> Result<(), ApiError> {
     let (properties, publisher) = (PublishProperties::default(), ByteString::new());
     let message = Message { topic, payload, qos, retain, properties, publisher, expires_at: None };
     Node::execute_command(call.node(), AdminCommand::Publish(message)).await?;
@@ -152,7 +158,7 @@ fn parse_topic(text: &str) -> Result<TopicName, ApiError> {
         .map_err(|error| ApiError::bad_request(format!("the topic is invalid: {error}")))
 }
 
-fn first_matches(filter: String, reveal: Visibility, limit: usize) -> ListRetained {
+fn first_matches(filter: String, reveal: PayloadVisibility, limit: usize) -> ListRetained {
     ListRetained {
         filter: Some(filter),
         search: SearchTerm::default(),
@@ -161,7 +167,7 @@ fn first_matches(filter: String, reveal: Visibility, limit: usize) -> ListRetain
     }
 }
 
-async fn read_retained(call: &Call, request: &ListRetained) -> Result<List<MessageDetails>, ApiError> {
+async fn read_retained(call: &ApiCall, request: &ListRetained) -> Result<List<MessageDetails>, ApiError> {
     request.filter.as_deref().map(parse_filter).transpose().map_err(ApiError::bad_request)?;
     let members = call.cluster().read_shards(request).await;
     let largest = members.responses.values().map(|part| part.total).max().unwrap_or(0);

@@ -1,7 +1,7 @@
 //! The routes for sessions.
 
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::internal::admin::AdminCommand;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -11,10 +11,10 @@ use quorate_common::admin_types::v1::sessions::{
     SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery, SkipRequest, SkipResult,
 };
 use quorate_common::admin_types::v1::{List, Role};
-use quorate_common::ending_groups::{self, EndingSharedGroups};
+use quorate_common::ending_groups::{self, OrphanedSharedGroups};
 use quorate_node::node::Node;
 use quorate_node::queries::page::Pager;
-use quorate_node::queries::payload::Visibility;
+use quorate_node::queries::payload::PayloadVisibility;
 use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::sessions::{
     ClientLookupResult, CountLocalSubscriptions, DeleteSession, FindGroups, ListSessions, LookupClient,
@@ -32,7 +32,7 @@ const NO_SESSION: &str = "session has this client identifier";
 const NOT_STUCK: &str = "retransmitted message that is still queued has ended two connections of this client";
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: SessionsQuery,
     (): (),
 ) -> Result<Json<List<SessionSummary>>, ApiError> {
@@ -40,26 +40,26 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 /// The number of messages in all queues. `None` if a node does not respond.
-pub(super) async fn count_queued(call: &Call) -> Option<u64> {
+pub(super) async fn count_queued(call: &ApiCall) -> Option<u64> {
     Some(read_all(call, None, None).await?.iter().map(|session| session.messages).sum())
 }
 
 /// Counts the sessions of `user`, and the messages that their deletion drops.
-pub(super) async fn count_of_user(call: &Call, user: &str) -> UserSessions {
+pub(super) async fn count_of_user(call: &ApiCall, user: &str) -> UserSessions {
     let Some(sessions) = read_all(call, None, Some(user)).await else { return UserSessions::default() };
     UserSessions { sessions: Some(sessions.len() as u64), messages: count_dropped(call, &sessions).await }
 }
 
-async fn count_dropped(call: &Call, sessions: &[SessionSummary]) -> Option<u64> {
+async fn count_dropped(call: &ApiCall, sessions: &[SessionSummary]) -> Option<u64> {
     let clients: BTreeSet<&str> = sessions.iter().map(|session| session.client.as_str()).collect_btree();
     let mut groups =
-        EndingSharedGroups::new(&read_all(call, Some(ending_groups::SEARCH), None).await?, &clients);
+        OrphanedSharedGroups::new(&read_all(call, Some(ending_groups::SEARCH), None).await?, &clients);
     for client in &clients {
         if !groups.has_unknown_members() {
             break;
         }
         groups.add(
-            &details(call, (*client).to_owned(), Visibility::Nothing)
+            &details(call, (*client).to_owned(), PayloadVisibility::Nothing)
                 .await
                 .ok()
                 .filter(|it| it.is_complete)?,
@@ -69,7 +69,7 @@ async fn count_dropped(call: &Call, sessions: &[SessionSummary]) -> Option<u64> 
 }
 
 /// Reads all pages of the session list. `None` if a node does not respond.
-async fn read_all(call: &Call, search: Option<&str>, user: Option<&str>) -> Option<Vec<SessionSummary>> {
+async fn read_all(call: &ApiCall, search: Option<&str>, user: Option<&str>) -> Option<Vec<SessionSummary>> {
     let (mut items, mut cursor) = (Vec::new(), None);
     loop {
         let [search, user] = [search, user].map(|text| text.map(str::to_owned));
@@ -87,7 +87,7 @@ async fn read_all(call: &Call, search: Option<&str>, user: Option<&str>) -> Opti
 /// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
 /// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
 /// exact queue sizes.
-async fn read_page(call: &Call, query: SessionsQuery) -> Result<List<SessionSummary>, ApiError> {
+async fn read_page(call: &ApiCall, query: SessionsQuery) -> Result<List<SessionSummary>, ApiError> {
     let (search, pager) =
         (SearchTerm::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
@@ -108,7 +108,7 @@ async fn read_page(call: &Call, query: SessionsQuery) -> Result<List<SessionSumm
 
 /// Adds the subscriptions of clean sessions, which only their clients' nodes know. A node that is down
 /// adds none, and leaves the list complete, because no session or message is missing.
-async fn add_local_subscriptions(call: &Call, items: &mut [SessionSummary]) {
+async fn add_local_subscriptions(call: &ApiCall, items: &mut [SessionSummary]) {
     let clean = items.iter().filter(|session| session.clean);
     let request = CountLocalSubscriptions(clean.map(|session| session.client.clone()).collect());
     if request.0.is_empty() {
@@ -122,7 +122,7 @@ async fn add_local_subscriptions(call: &Call, items: &mut [SessionSummary]) {
 }
 
 /// Sums the queues of `items` over all shards. Returns whether all shards were read.
-async fn add_queue_sizes(call: &Call, items: &mut [SessionSummary]) -> bool {
+async fn add_queue_sizes(call: &ApiCall, items: &mut [SessionSummary]) -> bool {
     let clients = items.iter().map(|session| session.client.clone()).collect_btree();
     let queues = call.cluster().read_shards(&QueueSizes::Of(clients)).await;
     for session in items {
@@ -135,18 +135,18 @@ async fn add_queue_sizes(call: &Call, items: &mut [SessionSummary]) -> bool {
 }
 
 pub(in crate::admin_api::v1) async fn show(
-    call: Call,
+    call: ApiCall,
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<SessionDetails>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Visibility::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
-        Role::Monitor => Visibility::Nothing,
+        Role::Admin => PayloadVisibility::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
+        Role::Monitor => PayloadVisibility::Nothing,
     };
     details(&call, id, reveal).await.map(Json)
 }
 
-async fn details(call: &Call, id: String, reveal: Visibility) -> Result<SessionDetails, ApiError> {
+async fn details(call: &ApiCall, id: String, reveal: PayloadVisibility) -> Result<SessionDetails, ApiError> {
     let members = call.cluster().read_shards(&LookupClient { client: id, queued: Some(reveal) }).await;
     let is_complete = members.has_all_shards;
     let session = members.responses.values().find_map(|found| found.session.clone());
@@ -176,14 +176,14 @@ async fn details(call: &Call, id: String, reveal: Visibility) -> Result<SessionD
 }
 
 pub(in crate::admin_api::v1) async fn skip(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(SkipRequest { id, discard }): Json<SkipRequest>,
 ) -> Result<Json<SkipResult>, ApiError> {
     call.audit(json!({ "client": id, "discard": discard }));
     let members = call
         .cluster()
-        .read_shards(&LookupClient { client: id.clone(), queued: Some(Visibility::Nothing) })
+        .read_shards(&LookupClient { client: id.clone(), queued: Some(PayloadVisibility::Nothing) })
         .await;
     let session = members.responses.values().find_map(|found| found.session.as_ref());
     let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, members.has_all_shards))?;
@@ -213,12 +213,13 @@ fn most_stuck<'f>(found: impl Iterator<Item = &'f ClientLookupResult>) -> Option
 }
 
 pub(in crate::admin_api::v1) async fn delete(
-    call: Call,
+    call: ApiCall,
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<SessionDeleted>, ApiError> {
     // A session can be deleted although a node does not answer. The deletion reports a missing session.
-    let found = details(&call, id.clone(), Visibility::Nothing).await.ok().filter(|found| found.is_complete);
+    let found =
+        details(&call, id.clone(), PayloadVisibility::Nothing).await.ok().filter(|found| found.is_complete);
     let messages = found.as_ref().map(SessionDetails::dropped_by_deletion);
     call.audit(json!({ "client": id, "messages": messages }));
     let command = AdminCommand::DeleteSession { client_id: id.as_str().into() };

@@ -2,7 +2,7 @@
 
 use crate::admin_api::trace_stream;
 use crate::admin_api::v1::body::{Json, JsonLines};
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::member::bridges::{self, ListBridges};
 use crate::admin_api::v1::member::history::{self, INTERVAL_MS, ReadHistory};
@@ -19,16 +19,24 @@ use quorate_node::util::clock;
 /// yet.
 const SAMPLE_DELAY_MS: u64 = 1_000;
 
-pub(in crate::admin_api::v1) async fn whoami(call: Call, (): (), (): ()) -> Result<Json<WhoAmI>, ApiError> {
+pub(in crate::admin_api::v1) async fn whoami(
+    call: ApiCall,
+    (): (),
+    (): (),
+) -> Result<Json<WhoAmI>, ApiError> {
     Ok(Json(WhoAmI { role: call.role }))
 }
 
-pub(in crate::admin_api::v1) async fn cluster(call: Call, (): (), (): ()) -> Result<Json<Cluster>, ApiError> {
+pub(in crate::admin_api::v1) async fn cluster(
+    call: ApiCall,
+    (): (),
+    (): (),
+) -> Result<Json<Cluster>, ApiError> {
     Ok(Json(call.cluster().overview().await?))
 }
 
 pub(in crate::admin_api::v1) async fn bridges(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Bridge>>, ApiError> {
@@ -44,7 +52,7 @@ pub(in crate::admin_api::v1) async fn bridges(
 }
 
 pub(in crate::admin_api::v1) async fn events(
-    call: Call,
+    call: ApiCall,
     query: EventsQuery,
     (): (),
 ) -> Result<Json<Events>, ApiError> {
@@ -52,7 +60,7 @@ pub(in crate::admin_api::v1) async fn events(
 }
 
 pub(in crate::admin_api::v1) async fn trace(
-    call: Call,
+    call: ApiCall,
     query: TraceQuery,
     (): (),
 ) -> Result<JsonLines, ApiError> {
@@ -61,7 +69,7 @@ pub(in crate::admin_api::v1) async fn trace(
 }
 
 pub(in crate::admin_api::v1) async fn history(
-    call: Call,
+    call: ApiCall,
     query: HistoryQuery,
     (): (),
 ) -> Result<Json<History>, ApiError> {

@@ -22,9 +22,9 @@ pub(in crate::experiments::lab) enum Rule {
 
 /// The description of each case, by rule and subject. The subject is empty if a rule has none.
 #[derive(Clone, Debug, Default)]
-pub(in crate::experiments::lab) struct LabFindings(BTreeMap<Rule, BTreeMap<String, Vec<String>>>);
+pub(in crate::experiments::lab) struct LabViolations(BTreeMap<Rule, BTreeMap<String, Vec<String>>>);
 
-impl LabFindings {
+impl LabViolations {
     pub(super) fn add(&mut self, rule: Rule, case: String) {
         self.add_for(rule, String::new(), case);
     }
@@ -33,13 +33,13 @@ impl LabFindings {
         self.0.entry(rule).or_default().entry(subject).or_default().push(case);
     }
 
-    pub(in crate::experiments::lab) fn extend(&mut self, other: &LabFindings) {
+    pub(in crate::experiments::lab) fn extend(&mut self, other: &LabViolations) {
         other.cases().for_each(|(rule, subject, case)| self.add_for(rule, subject.clone(), case.clone()));
     }
 
     /// The cases that are not among the `known` ones.
-    pub(in crate::experiments::lab) fn without(&self, known: &LabFindings) -> LabFindings {
-        let (known, mut new) = (known.cases().collect::<BTreeSet<_>>(), LabFindings::default());
+    pub(in crate::experiments::lab) fn without(&self, known: &LabViolations) -> LabViolations {
+        let (known, mut new) = (known.cases().collect::<BTreeSet<_>>(), LabViolations::default());
         for (rule, subject, case) in self.cases().filter(|case| !known.contains(case)) {
             new.add_for(rule, subject.clone(), case.clone());
         }
@@ -89,7 +89,7 @@ impl Rule {
 }
 
 /// One line for each rule and one for each of its subjects, each preceded by a line break.
-impl fmt::Display for LabFindings {
+impl fmt::Display for LabViolations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (rule, subjects) in &self.0 {
             write!(f, "\n  {}: {}", rule.cases(), self.count(&[*rule]))?;

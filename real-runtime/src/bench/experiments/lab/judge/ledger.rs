@@ -1,10 +1,10 @@
 //! Enters the lab's history into the outcome ledger, which decides losses and wrong device states.
 
-use super::findings::{LabFindings, Rule};
+use super::findings::{LabViolations, Rule};
 use crate::experiments::lab::history::{DevicePayload, LabHistory, LinkState, RunStage, SubscriberSession};
 use crate::experiments::lab::roster::{Client, DeviceKind, Topic};
 use quorate_ledger::{
-    Consumer, DeliveryTotals, DeviceLedger, DeviceState, FinalSessionState, Reading, ReadingLedger,
+    DeliveryLedger, DeliveryTotals, DeviceState, FinalSessionState, PresenceLedger, Reading, SubscriberLog,
     Subscription,
 };
 use std::time::Duration;
@@ -13,9 +13,9 @@ use std::time::Duration;
 pub(super) fn check_readings(
     history: &LabHistory,
     cutoff: Duration,
-    findings: &mut LabFindings,
+    findings: &mut LabViolations,
 ) -> DeliveryTotals {
-    let (roster, mut readings) = (history.roster, ReadingLedger::default());
+    let (roster, mut readings) = (history.roster, DeliveryLedger::default());
     // The indexes of each device's messages in the ledger.
     let mut indexes = Vec::new();
     for (device, publisher) in history.devices.iter().enumerate() {
@@ -39,7 +39,7 @@ pub(super) fn check_readings(
         let received = session.received.iter().zip(&indexes).flat_map(|(payloads, indexes)| {
             payloads.iter().filter_map(|payload| indexes.clone().nth(payload.number()?))
         });
-        readings.consumers.push(Consumer { received: received.collect(), ..consumer(history, session) });
+        readings.consumers.push(SubscriberLog { received: received.collect(), ..consumer(history, session) });
     }
     let balance = readings.balance();
     for loss in &balance.losses {
@@ -52,8 +52,8 @@ pub(super) fn check_readings(
 
 /// Adds the devices that cannot connect, and the views that show a wrong state. Returns the number of
 /// entries in views that were judged.
-pub(super) fn check_devices(history: &LabHistory, cutoff: Duration, findings: &mut LabFindings) -> usize {
-    let (roster, mut devices) = (history.roster, DeviceLedger::default());
+pub(super) fn check_devices(history: &LabHistory, cutoff: Duration, findings: &mut LabViolations) -> usize {
+    let (roster, mut devices) = (history.roster, PresenceLedger::default());
     let listeners =
         history.sessions.iter().filter(|session| fate(history, session) == FinalSessionState::Connected);
     let listeners: Vec<_> = listeners.map(|session| (session, view(session.client))).collect();
@@ -110,7 +110,7 @@ pub(super) fn fate(history: &LabHistory, session: &SubscriberSession) -> FinalSe
     }
 }
 
-fn consumer(history: &LabHistory, session: &SubscriberSession) -> Consumer {
+fn consumer(history: &LabHistory, session: &SubscriberSession) -> SubscriberLog {
     let (roster, client) = (history.roster, session.client);
     let subscription = |filter| Subscription {
         filter,
@@ -119,7 +119,7 @@ fn consumer(history: &LabHistory, session: &SubscriberSession) -> Consumer {
         ..Subscription::default()
     };
     let site = roster.site(client);
-    Consumer {
+    SubscriberLog {
         name: client.to_string(),
         site,
         is_durable: client.is_durable(),
@@ -127,7 +127,7 @@ fn consumer(history: &LabHistory, session: &SubscriberSession) -> Consumer {
         subscriptions: roster.filters(client).into_iter().map(subscription).collect(),
         // QoS 0 crosses the bridge only towards the second site.
         last_break: session.last_break.max(history.bridge_break.filter(|_| site > 0)),
-        ..Consumer::default()
+        ..SubscriberLog::default()
     }
 }
 

@@ -10,7 +10,7 @@ mod outages;
 #[cfg(test)]
 mod tests;
 
-pub(super) use findings::{LabFindings, Rule};
+pub(super) use findings::{LabViolations, Rule};
 pub(super) use outages::{moves, waits};
 
 use super::history::{ClientIncident, DevicePayload, LabHistory, LinkState, SubscriberSession};
@@ -24,14 +24,14 @@ const TOPICS: [Topic; 2] = [Topic::Presence, Topic::Reading];
 
 /// The result of [`outstanding`].
 pub(super) struct OutstandingDeliveries {
-    pub(super) findings: LabFindings,
+    pub(super) findings: LabViolations,
     /// The amounts that the ledger has judged and excepted.
     pub(super) summary: String,
 }
 
 /// The outstanding results of the messages that were first sent up to `cutoff`.
 pub(super) fn outstanding(history: &LabHistory, cutoff: Duration) -> OutstandingDeliveries {
-    let mut findings = LabFindings::default();
+    let mut findings = LabViolations::default();
     let balance = ledger::check_readings(history, cutoff, &mut findings);
     let views = ledger::check_devices(history, cutoff, &mut findings);
     check_subscribed(history, &mut findings);
@@ -60,8 +60,8 @@ pub(super) fn violations(
     now: Duration,
     deadline: Duration,
     silence_limit: Duration,
-) -> LabFindings {
-    let mut findings = LabFindings::default();
+) -> LabViolations {
+    let mut findings = LabViolations::default();
     for error in &history.errors {
         findings.add(Rule::NoClientError, error.to_string());
     }
@@ -100,7 +100,7 @@ fn sources(history: &LabHistory, session: &SubscriberSession) -> impl Iterator<I
 }
 
 /// Checks that the clients other than devices are connected and subscribed, unless they wait for their node.
-fn check_subscribed(history: &LabHistory, findings: &mut LabFindings) {
+fn check_subscribed(history: &LabHistory, findings: &mut LabViolations) {
     for (&client, link) in history.running.iter().filter(|(client, _)| !matches!(client, Client::Device(_))) {
         let is_subscribed = |session: &SubscriberSession| {
             session.client == client && session.subscribed.is_some() && !session.has_ended
@@ -117,7 +117,7 @@ fn check_subscribed(history: &LabHistory, findings: &mut LabFindings) {
     }
 }
 
-fn check_acknowledged(history: &LabHistory, device: usize, cutoff: Duration, findings: &mut LabFindings) {
+fn check_acknowledged(history: &LabHistory, device: usize, cutoff: Duration, findings: &mut LabViolations) {
     if history.devices[device].is_powered_off {
         return;
     }
@@ -134,7 +134,7 @@ fn check_current(
     session: &SubscriberSession,
     (device, topic): (usize, Topic),
     cutoff: Duration,
-    findings: &mut LabFindings,
+    findings: &mut LabViolations,
 ) {
     let publisher = &history.devices[device];
     let last = session.received[device].iter().copied().rfind(|payload| payload.topic() == topic);
@@ -155,7 +155,7 @@ fn check_current(
     }
 }
 
-fn check_deadline(history: &LabHistory, now: Duration, deadline: Duration, findings: &mut LabFindings) {
+fn check_deadline(history: &LabHistory, now: Duration, deadline: Duration, findings: &mut LabViolations) {
     let mut exempt_periods = vec![Vec::new(); history.devices.len()];
     for DeviceFailover { disconnect, outage, exempt } in moves(history, now) {
         if outage.saturating_sub(exempt.end - exempt.start) > deadline {
@@ -173,7 +173,7 @@ fn check_deadline(history: &LabHistory, now: Duration, deadline: Duration, findi
 
 /// Checks that no alert fired although the cluster had just acknowledged a reading. A device that a fault has
 /// kept away is rightly reported, and so is one whose readings wait behind the bridge.
-fn check_alerts(history: &LabHistory, number: usize, silence_limit: Duration, findings: &mut LabFindings) {
+fn check_alerts(history: &LabHistory, number: usize, silence_limit: Duration, findings: &mut LabViolations) {
     let device = &history.devices[number];
     for &fired in device.alerts.iter().filter(|_| history.roster.kind(number) != DeviceKind::Remote) {
         let last = device.messages.iter().rfind(|message| {
@@ -193,7 +193,7 @@ fn check_order(
     history: &LabHistory,
     session: &SubscriberSession,
     (device, topic): (usize, Topic),
-    findings: &mut LabFindings,
+    findings: &mut LabViolations,
 ) {
     if history.roster.qos(device, topic) == QoS::AtMostOnce {
         return;
@@ -213,7 +213,7 @@ fn check_gaps(
     history: &LabHistory,
     session: &SubscriberSession,
     (device, topic): (usize, Topic),
-    findings: &mut LabFindings,
+    findings: &mut LabViolations,
 ) {
     let Some(subscribed) = session.subscribed else { return };
     let mut sequence = SequenceTracker::default();

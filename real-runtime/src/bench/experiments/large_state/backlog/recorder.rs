@@ -23,14 +23,14 @@ const WINDOWS: [u16; 2] = [256, 4_096];
 const COLUMNS: [&str; 5] =
     ["discarded per second", "recorded per second", "ratio", "recorder's CPU per reading", "its peak memory"];
 
-struct RecorderRound {
+struct DrainMeasurement {
     discarding: Duration,
     recording: Duration,
     cpu_us: f64,
     peak_bytes: u64,
 }
 
-impl RecorderRound {
+impl DrainMeasurement {
     fn ratio(&self) -> f64 {
         self.discarding.div_duration_f64(self.recording)
     }
@@ -48,7 +48,7 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
             if !options.selects(&name) {
                 continue;
             }
-            let line = |round: &RecorderRound| {
+            let line = |round: &DrainMeasurement| {
                 let rate = |time: Duration| format!("{:.0}", f64::from(messages) / time.as_secs_f64());
                 let (ratio, cpu) = (format!("{:.2}", round.ratio()), format!("{:.1} µs", round.cpu_us));
                 row(&name, [rate(round.discarding), rate(round.recording), ratio, cpu, mib(round.peak_bytes)])
@@ -73,7 +73,7 @@ async fn measure(
     nodes: &Brokers,
     load: BacklogLoad,
     is_recorder_first: bool,
-) -> Result<RecorderRound, Failure> {
+) -> Result<DrainMeasurement, Failure> {
     let endpoint = nodes.endpoint();
     let mut recorder = Brokers::quorate(None)?;
     let database = recorder.path("readings.db");
@@ -94,7 +94,7 @@ async fn measure(
     let processes = [recorder.pid()];
     let meter = ResourceMeter::start(&processes)?;
     await_rows(&database, load.messages.into()).await.map_err(context("record the queue"))?;
-    Ok(RecorderRound {
+    Ok(DrainMeasurement {
         recording: started.elapsed(),
         cpu_us: meter.cpu_us_per_message(load.messages.into())?,
         peak_bytes: peak(recorder.pid())?,

@@ -47,7 +47,7 @@ pub(super) struct WorkerReport {
 
 /// The devices in each state. A device that retries is counted once.
 #[derive(Default)]
-struct DeviceFleet {
+struct DevicesByState {
     connected: HashSet<u32>,
     served: HashSet<u32>,
     refused: HashSet<u32>,
@@ -69,7 +69,7 @@ pub(crate) async fn run() -> io::Result<()> {
         let sessions = batch.iter().map(|device| create_session(&endpoint, *device, &last_level));
         timeout(PHASE_TIMEOUT, try_join_all(sessions)).await??;
     }
-    let fleet = Rc::new(RefCell::new(DeviceFleet::default()));
+    let fleet = Rc::new(RefCell::new(DevicesByState::default()));
     report(&fleet.borrow())?;
     read_line()?;
     for &device in &devices {
@@ -92,7 +92,7 @@ fn connect_packet(endpoint: &Endpoint, device: u32) -> Connect {
 }
 
 /// Keeps a device connected.
-async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<DeviceFleet>>) {
+async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<DevicesByState>>) {
     let mut client = WorkloadClient::new(connect_packet(&endpoint, device), vec![endpoint], 0, TIMING);
     loop {
         let (event, fleet) = (client.next_event(None).await, &mut *fleet.borrow_mut());
@@ -116,9 +116,9 @@ async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<DeviceFle
 
 /// Waits until no device is `pending`, and prints the report.
 async fn finish_phase(
-    fleet: &RefCell<DeviceFleet>,
+    fleet: &RefCell<DevicesByState>,
     problem: &str,
-    pending: impl Fn(&DeviceFleet) -> usize,
+    pending: impl Fn(&DevicesByState) -> usize,
 ) -> io::Result<()> {
     let started = Instant::now();
     while pending(&fleet.borrow()) > 0 && started.elapsed() < PHASE_TIMEOUT {
@@ -137,7 +137,7 @@ async fn finish_phase(
     }
 }
 
-fn report(fleet: &DeviceFleet) -> io::Result<()> {
+fn report(fleet: &DevicesByState) -> io::Result<()> {
     let report = WorkerReport { refused: fleet.refused.len(), disconnected: fleet.disconnected.len() };
     writeln!(io::stdout(), "{}", serde_json::to_string(&report)?)
 }

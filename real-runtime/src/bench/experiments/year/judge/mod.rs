@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::history::{NODES, NodeService, NodeStatus, SoakHistory, StatusSample, TimeRange};
+use super::history::{NODES, NodeStatus, ProbedOperation, SoakHistory, StatusSample, TimeRange};
 use quorate_ledger::{LossExemption, MissingDelivery};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,8 +52,8 @@ pub(super) fn outcomes(history: &SoakHistory, cutoff: Duration) -> Vec<String> {
 }
 
 /// The periods between two successes of a service, from the start of the run until `end`.
-pub(super) fn outages(history: &SoakHistory, end: Duration) -> Vec<(NodeService, TimeRange)> {
-    let services = [NodeService::Connect, NodeService::Publish, NodeService::Deliver];
+pub(super) fn outages(history: &SoakHistory, end: Duration) -> Vec<(ProbedOperation, TimeRange)> {
+    let services = [ProbedOperation::Connect, ProbedOperation::Publish, ProbedOperation::Deliver];
     let mut outages = Vec::new();
     for service in services.into_iter().flat_map(|service| (0..NODES).map(service)) {
         let mut previous = Duration::ZERO;
@@ -68,7 +68,7 @@ pub(super) fn outages(history: &SoakHistory, end: Duration) -> Vec<(NodeService,
 
 /// The refusals and stalls during which the status was green for [`LASTING`].
 pub(super) fn unreported_outages(history: &SoakHistory, end: Duration) -> Vec<String> {
-    let unreported = |(service, period): (NodeService, TimeRange)| {
+    let unreported = |(service, period): (ProbedOperation, TimeRange)| {
         history.samples_in(&period).split(|sample| !sample.is_green()).find_map(|green| {
             let (from, until) = (green.first()?.at, green.last()?.at);
             (until - from >= LASTING)

@@ -2,9 +2,9 @@
 
 use super::{false_alerts, growth, outcomes, unreported_outages};
 use crate::experiments::year::history::{
-    NODES, NodeService, NodeStatus, QueueOverflow, SoakHistory, StatusSample,
+    NODES, NodeStatus, ProbedOperation, QueueOverflow, SoakHistory, StatusSample,
 };
-use quorate_ledger::{Consumer, LossExemption, Reading};
+use quorate_ledger::{LossExemption, Reading, SubscriberLog};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn at(second: usize) -> Duration {
 
 /// Each second has a green sample, a delivered reading, and a success of each service.
 fn flawless() -> SoakHistory {
-    let (mut history, mut logger) = (SoakHistory::default(), Consumer::durable("logger", "lab/#", 1));
+    let (mut history, mut logger) = (SoakHistory::default(), SubscriberLog::durable("logger", "lab/#", 1));
     for second in 0..SECONDS {
         let nodes = [(); NODES].map(|()| Some(NodeStatus { is_ready: true, ..NodeStatus::default() }));
         history.samples.push(StatusSample { at: at(second), nodes });
@@ -25,9 +25,11 @@ fn flawless() -> SoakHistory {
         history.readings.published.push(reading);
         logger.received.insert(second);
         for node in 0..NODES {
-            for service in
-                [NodeService::Connect(node), NodeService::Publish(node), NodeService::Deliver(node)]
-            {
+            for service in [
+                ProbedOperation::Connect(node),
+                ProbedOperation::Publish(node),
+                ProbedOperation::Deliver(node),
+            ] {
                 history.successes.entry(service).or_default().push(at(second));
             }
         }
@@ -84,7 +86,7 @@ fn an_expired_message_must_not_arrive() {
 #[test]
 fn an_outage_must_show_for_as_long_as_it_lasts() {
     let mut history = flawless();
-    history.successes.entry(NodeService::Connect(2)).or_default().drain(20..80);
+    history.successes.entry(ProbedOperation::Connect(2)).or_default().drain(20..80);
     assert_finds(&history, &["new clients at node 3 failed from 19s to 79s"]);
     raise(&mut history, 30..40, "memory_short");
     assert_finds(&history, &["new clients at node 3 failed from 40s"]);
@@ -95,7 +97,7 @@ fn an_outage_must_show_for_as_long_as_it_lasts() {
 #[test]
 fn a_service_that_never_works_is_an_outage() {
     let mut history = flawless();
-    history.successes.remove(&NodeService::Deliver(0));
+    history.successes.remove(&ProbedOperation::Deliver(0));
     assert_finds(&history, &["deliveries at node 1 failed"]);
 }
 

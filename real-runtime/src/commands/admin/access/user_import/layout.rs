@@ -9,7 +9,7 @@ const SEARCHED_ROWS_MAX: usize = 20;
 
 /// The command-line options that describe the file.
 #[derive(Default)]
-pub(super) struct LayoutHints<'a> {
+pub(super) struct ColumnOptions<'a> {
     pub(super) user_column: Option<&'a str>,
     pub(super) password_column: Option<&'a str>,
     pub(super) has_no_header: bool,
@@ -24,7 +24,7 @@ pub(super) struct ColumnLayout {
 }
 
 impl ColumnLayout {
-    pub(super) fn detect(text: &str, hints: &LayoutHints<'_>) -> Result<Self, String> {
+    pub(super) fn detect(text: &str, hints: &ColumnOptions<'_>) -> Result<Self, String> {
         if hints.has_no_header {
             // Names rarely contain a separator, but passwords do.
             let first = text.chars().find(|character| SEPARATORS.contains(character));

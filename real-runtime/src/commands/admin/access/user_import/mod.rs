@@ -17,7 +17,7 @@ use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{print_result, table};
 use broker_core::internal::base::collect::CollectBTree as _;
 use clap::Args;
-use layout::LayoutHints;
+use layout::ColumnOptions;
 use password_list::{Credential, TEXT_MARK, generate_password, stays_text};
 use quorate_common::admin_types::v1::access::{HashedUser, SettingsChanged, User, UserImport};
 use quorate_common::error::Failure;
@@ -125,7 +125,7 @@ fn read(options: &UserImportOptions, path: &Path) -> Result<UserSheet, Failure> 
         true => text_file::read_stream(io::stdin(), FILE_BYTES_MAX),
         false => text_file::read_bytes(path, FILE_BYTES_MAX),
     };
-    let hints = LayoutHints {
+    let hints = ColumnOptions {
         user_column: options.user_column.as_deref(),
         password_column: options.password_column.as_deref(),
         has_no_header: options.no_header,

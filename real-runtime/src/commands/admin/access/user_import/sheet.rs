@@ -3,7 +3,7 @@
 use super::csv::{self, CsvRow};
 use super::formula_error::is_formula_error;
 use super::headings;
-use super::layout::{ColumnLayout, LayoutHints};
+use super::layout::{ColumnLayout, ColumnOptions};
 use super::password_list::{ORIGIN_HEADING, TEXT_MARK};
 use quorate_common::admin_types::v1::access::IMPORTED_USERS_MAX;
 use quorate_node::auth::{PasswordFileError, check_name};
@@ -28,7 +28,7 @@ pub(super) struct SheetUser {
 }
 
 /// Parses the file. The error lists the wrong rows.
-pub(super) fn parse(bytes: &[u8], hints: &LayoutHints<'_>) -> Result<UserSheet, String> {
+pub(super) fn parse(bytes: &[u8], hints: &ColumnOptions<'_>) -> Result<UserSheet, String> {
     let text = csv::decode(bytes)?;
     if text.content.trim().is_empty() {
         return Err("the file is empty; export the sheet again".to_owned());

@@ -3,7 +3,7 @@
 use super::commit::{ChangeReply, check_string, commit};
 use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::sessions::count_queued;
 use broker_core::auth::{Action, Permissions};
@@ -18,14 +18,14 @@ use quorate_common::admin_types::v1::access::{
 use quorate_common::config::{self, ANONYMOUS, AclAccess, AclAction, AclRule};
 use quorate_node::access::bans::BanIndex;
 use quorate_node::access::rules::{self, RuleList};
-use quorate_node::access::{FileAccess, users};
+use quorate_node::access::{FileUsersAndRules, users};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 use std::cell::Cell;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<RulePage>, ApiError> {
@@ -42,7 +42,11 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(RulePage { list: pager.page(rules, |rule: &Rule| rule.position), default }))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewRule>) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn add(
+    call: ApiCall,
+    (): (),
+    Json(request): Json<NewRule>,
+) -> ChangeReply {
     let rule = parse(&request)?;
     call.audit(json!({ "rule": rule, "position": request.position }));
     let changed = commit(&call, |files, settings, changed| {
@@ -70,7 +74,11 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQuery, (): ()) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn remove(
+    call: ApiCall,
+    RuleQuery { id }: RuleQuery,
+    (): (),
+) -> ChangeReply {
     call.audit(json!({ "id": id }));
     let is_last = Cell::new(false);
     let changed = commit(&call, |files, settings, _| {
@@ -93,7 +101,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQ
 }
 
 pub(in crate::admin_api::v1) async fn test(
-    call: Call,
+    call: ApiCall,
     query: AclTestQuery,
     (): (),
 ) -> Result<Json<AclTest>, ApiError> {
@@ -173,7 +181,7 @@ fn parse(request: &NewRule) -> Result<AclRule, ApiError> {
 }
 
 /// The replicated rules and those of the configuration file, each with its representation in the API.
-fn listed(files: &FileAccess, settings: &Settings) -> Vec<(AclRule, Rule)> {
+fn listed(files: &FileUsersAndRules, settings: &Settings) -> Vec<(AclRule, Rule)> {
     let replicated = RuleList::read(settings).unwrap_or_default().rules;
     let replicated = replicated.into_iter().map(|stored| (Some(stored.id), stored.rule));
     let all = replicated.chain(files.acl.iter().map(|rule| (None, rule.clone())));

@@ -3,7 +3,7 @@
 use super::commit::{ChangeReply, check_string, commit};
 use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan};
@@ -17,7 +17,7 @@ use std::net::IpAddr;
 const REASON_BYTES_MAX: usize = 1_000;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Ban>>, ApiError> {
@@ -42,7 +42,7 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(pager.page(bans.collect(), |ban| (ban.address.clone(), ban.user.clone(), ban.client.clone()))))
 }
 
-pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewBan>) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn add(call: ApiCall, (): (), Json(request): Json<NewBan>) -> ChangeReply {
     let NewBan { client, user, address, duration_s, reason } = request;
     let target = parse(&call, &BanTarget { client, user, address })?;
     if duration_s == Some(0) {
@@ -57,7 +57,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
     commit(&call, |_, settings, _| Ok(bans::set(settings, &target, Some(&ban), now_ms))).await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): ()) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn remove(call: ApiCall, query: BanTarget, (): ()) -> ChangeReply {
     let (target, now_ms) = (parse(&call, &query)?, cluster_time_ms(call.node()));
     let changed = commit(&call, |_, settings, _| {
         match bans::all(settings).any(|(other, ban)| other == target && ban.is_active(now_ms)) {
@@ -68,7 +68,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): (
     changed.await.map(Json)
 }
 
-fn parse(call: &Call, fields: &BanTarget) -> Result<BannedClients, ApiError> {
+fn parse(call: &ApiCall, fields: &BanTarget) -> Result<BannedClients, ApiError> {
     let target = match (&fields.client, &fields.user, &fields.address) {
         (Some(client), None, None) => {
             check_string("client", client).map(|()| BannedClients::Client(client.clone()))

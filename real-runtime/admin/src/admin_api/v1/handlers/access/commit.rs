@@ -2,12 +2,12 @@
 
 use crate::admin_api::access::calls::{AwaitRevision, REVISION_TIMEOUT};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::TopicFilter;
 use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::v1::access::SettingsChanged;
-use quorate_node::access::{FileAccess, SettingUpdate};
+use quorate_node::access::{FileUsersAndRules, SettingUpdate};
 use quorate_node::node::Node;
 use serde_json::json;
 
@@ -18,17 +18,17 @@ pub(super) type ChangeReply = Result<Json<SettingsChanged>, ApiError>;
 /// have applied them. `plan` can add details to the response, and is called again if the settings change
 /// concurrently.
 pub(in crate::admin_api::v1::handlers) async fn commit(
-    call: &Call,
-    plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError>,
+    call: &ApiCall,
+    plan: impl Fn(&FileUsersAndRules, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError>,
 ) -> Result<SettingsChanged, ApiError> {
     commit_dyn(call, &plan).await
 }
 
-type ChangeBuilder<'a> =
-    dyn Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError> + 'a;
+type SettingsUpdateFn<'a> =
+    dyn Fn(&FileUsersAndRules, &Settings, &mut SettingsChanged) -> Result<Vec<SettingUpdate>, ApiError> + 'a;
 
 /// The body of [`commit`], compiled once for all routes.
-async fn commit_dyn(call: &Call, plan: &ChangeBuilder<'_>) -> Result<SettingsChanged, ApiError> {
+async fn commit_dyn(call: &ApiCall, plan: &SettingsUpdateFn<'_>) -> Result<SettingsChanged, ApiError> {
     let mut changed = Node::update_settings::<_, ApiError>(call.node(), |files, settings| {
         let mut changed = SettingsChanged::default();
         Ok((plan(files, settings, &mut changed)?, changed))
@@ -58,7 +58,7 @@ pub(in crate::admin_api::v1::handlers) fn check_string(field: &str, value: &str)
 
 /// Parses the field `filter`, and adds it to the audit record.
 pub(in crate::admin_api::v1::handlers) fn parse_filter(
-    call: &Call,
+    call: &ApiCall,
     text: &str,
 ) -> Result<TopicFilter, ApiError> {
     let filter = parse_filter_in("filter", text)?;

@@ -5,7 +5,7 @@ use crate::admin_api::access::bridge_polls::AwaitBridgeSubscriptions;
 use crate::admin_api::access::drift::node_list;
 use crate::admin_api::access::file_tables::{ConfigFileTables, ListFileTables};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::member::bridges::{self, ListBridges};
 use crate::alerts::check_destinations;
@@ -22,7 +22,7 @@ use quorate_common::config::definitions::{
 use quorate_common::config::{bridge_configs, is_valid_name};
 use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::Node;
-use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::sessions::deleted_sessions;
@@ -31,7 +31,7 @@ use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn show_bridge(
-    call: Call,
+    call: ApiCall,
     NameQuery { name }: NameQuery,
     (): (),
 ) -> Result<Json<BridgeDetails>, ApiError> {
@@ -47,7 +47,7 @@ pub(in crate::admin_api::v1) async fn show_bridge(
 }
 
 pub(in crate::admin_api::v1) async fn set_bridge(
-    call: Call,
+    call: ApiCall,
     NameQuery { name }: NameQuery,
     Json(definition): Json<BridgeDefinition>,
 ) -> ChangeReply {
@@ -79,7 +79,7 @@ pub(in crate::admin_api::v1) async fn set_bridge(
 }
 
 pub(in crate::admin_api::v1) async fn remove_bridge(
-    call: Call,
+    call: ApiCall,
     BridgeRemoval { name, discard_queue }: BridgeRemoval,
     (): (),
 ) -> ChangeReply {
@@ -122,7 +122,7 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
 }
 
 pub(in crate::admin_api::v1) async fn list_destinations(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<AlertDestination>>, ApiError> {
@@ -140,7 +140,7 @@ pub(in crate::admin_api::v1) async fn list_destinations(
 }
 
 pub(in crate::admin_api::v1) async fn set_destination(
-    call: Call,
+    call: ApiCall,
     NameQuery { name }: NameQuery,
     Json(definition): Json<DestinationDefinition>,
 ) -> ChangeReply {
@@ -159,7 +159,7 @@ pub(in crate::admin_api::v1) async fn set_destination(
 }
 
 pub(in crate::admin_api::v1) async fn remove_destination(
-    call: Call,
+    call: ApiCall,
     NameQuery { name }: NameQuery,
     (): (),
 ) -> ChangeReply {
@@ -178,7 +178,7 @@ pub(in crate::admin_api::v1) async fn remove_destination(
 }
 
 /// Validates `name`, and records it in the audit log as `field`.
-fn check_name(call: &Call, field: &str, name: &str) -> Result<(), ApiError> {
+fn check_name(call: &ApiCall, field: &str, name: &str) -> Result<(), ApiError> {
     if !is_valid_name(name) {
         return Err(ApiError::bad_request(
             "the name is invalid; use 1 to 64 letters, digits, '-', '_' and '.'",
@@ -205,7 +205,7 @@ async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'sta
 
 /// The responding members whose configuration file defines the bridge or alert destination that `has_table`
 /// looks for. A node of a federated architecture checks only its own file.
-async fn nodes_with(call: &Call, has_table: &dyn Fn(&ConfigFileTables) -> bool) -> Vec<NodeId> {
+async fn nodes_with(call: &ApiCall, has_table: &dyn Fn(&ConfigFileTables) -> bool) -> Vec<NodeId> {
     let members = call.cluster().read_all(&ListFileTables).await;
     let counts = |node: NodeId| node == call.cluster().own_id() || !call.cluster().is_federated();
     members
@@ -216,7 +216,7 @@ async fn nodes_with(call: &Call, has_table: &dyn Fn(&ConfigFileTables) -> bool) 
         .collect()
 }
 
-fn set_warnings(call: &Call, nodes_with_table: &[NodeId], has_secret: bool) -> Vec<String> {
+fn set_warnings(call: &ApiCall, nodes_with_table: &[NodeId], has_secret: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     if !nodes_with_table.is_empty() {
         let nodes = node_list(nodes_with_table);

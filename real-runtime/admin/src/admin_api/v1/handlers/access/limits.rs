@@ -2,7 +2,7 @@
 
 use super::commit::{ChangeReply, commit};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::v1::access::{Limit, LimitChange, SettingSource};
 use quorate_common::admin_types::v1::{List, PageQuery};
@@ -12,7 +12,7 @@ use quorate_node::queries::search::SearchTerm;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Limit>>, ApiError> {
@@ -30,7 +30,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn set(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(LimitChange { name, value }): Json<LimitChange>,
 ) -> ChangeReply {

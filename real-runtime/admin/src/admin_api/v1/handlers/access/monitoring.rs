@@ -4,7 +4,7 @@ use super::commit::{ChangeReply, commit, parse_filter, parse_filter_in};
 use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::TopicName;
 use broker_core::internal::activity::{RULES_MAX, SilenceRule};
@@ -20,7 +20,7 @@ use serde_json::json;
 const EXCLUSIONS_MAX: usize = 32;
 
 pub(in crate::admin_api::v1) async fn list_rules(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<List<SilenceRuleStatus>>, ApiError> {
@@ -41,7 +41,7 @@ pub(in crate::admin_api::v1) async fn list_rules(
 }
 
 pub(in crate::admin_api::v1) async fn set_rule(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(NewSilenceRule { filter, except, after_s }): Json<NewSilenceRule>,
 ) -> ChangeReply {
@@ -85,7 +85,7 @@ pub(in crate::admin_api::v1) async fn set_rule(
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn remove_rule(call: ApiCall, query: SilenceQuery, (): ()) -> ChangeReply {
     let filter = parse_filter(&call, &query.filter)?;
     let changed = commit(&call, |_, settings, _| {
         match monitoring::silence_rules(settings).iter().any(|rule| rule.filter == filter) {
@@ -99,7 +99,7 @@ pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuer
 }
 
 pub(in crate::admin_api::v1) async fn forget(
-    call: Call,
+    call: ApiCall,
     query: SilenceQuery,
     (): (),
 ) -> Result<Json<ForgetResult>, ApiError> {
@@ -114,7 +114,7 @@ pub(in crate::admin_api::v1) async fn forget(
 }
 
 pub(in crate::admin_api::v1) async fn show_presence(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<PresenceTopics>, ApiError> {
@@ -122,7 +122,7 @@ pub(in crate::admin_api::v1) async fn show_presence(
 }
 
 pub(in crate::admin_api::v1) async fn set_presence(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(presence): Json<PresenceTopics>,
 ) -> ChangeReply {

@@ -2,7 +2,7 @@
 
 use super::commit::{ChangeReply, commit, parse_filter};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
@@ -12,7 +12,7 @@ use quorate_node::access::qos0_upgrades::{entry, filters};
 const FILTERS_MAX: usize = 64;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<List<Qos0Upgrade>>, ApiError> {
@@ -23,7 +23,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn add(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(upgrade): Json<Qos0Upgrade>,
 ) -> ChangeReply {
@@ -40,7 +40,7 @@ pub(in crate::admin_api::v1) async fn add(
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, upgrade: Qos0Upgrade, (): ()) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn remove(call: ApiCall, upgrade: Qos0Upgrade, (): ()) -> ChangeReply {
     let filter = parse_filter(&call, &upgrade.filter)?;
     let changed = commit(&call, |_, settings, _| match filters(settings).contains(&filter) {
         true => Ok(vec![entry(&filter, false)]),

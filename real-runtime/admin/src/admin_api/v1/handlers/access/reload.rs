@@ -2,12 +2,12 @@
 
 use crate::admin_api::access::calls::ReloadFiles;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::v1::access::{NodeReload, ReloadReport};
 
 pub(in crate::admin_api::v1) async fn reload(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<ReloadReport>, ApiError> {

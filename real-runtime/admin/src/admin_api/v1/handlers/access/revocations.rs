@@ -3,7 +3,7 @@
 use super::commit::{ChangeReply, commit};
 use crate::admin_api::access::calls::GetKeyFingerprint;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -21,7 +21,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: PageQuery,
     (): (),
 ) -> Result<Json<List<Revocation>>, ApiError> {
@@ -38,7 +38,7 @@ pub(in crate::admin_api::v1) async fn list(
 }
 
 pub(in crate::admin_api::v1) async fn add(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<NewRevocation>,
 ) -> ChangeReply {
@@ -59,7 +59,7 @@ pub(in crate::admin_api::v1) async fn add(
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery, (): ()) -> ChangeReply {
+pub(in crate::admin_api::v1) async fn remove(call: ApiCall, query: RevocationQuery, (): ()) -> ChangeReply {
     let fingerprint = query.fingerprint.to_ascii_lowercase();
     if fingerprint.len() != 64 || !fingerprint.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(ApiError::bad_request(
@@ -77,7 +77,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery,
 }
 
 /// The fingerprint of the certificate key of each reachable member.
-pub(super) async fn member_keys(call: &Call) -> BTreeMap<String, NodeId> {
+pub(super) async fn member_keys(call: &ApiCall) -> BTreeMap<String, NodeId> {
     let responses = call.cluster().call_all(&GetKeyFingerprint).await;
     responses.into_iter().filter_map(|(node, key)| Some((key.ok()??, node))).collect_btree()
 }

@@ -4,7 +4,7 @@
 use super::commit::commit;
 use super::revocations::member_keys;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::internal::backup::SettingsEntries;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::cell::Cell;
 
-pub(in crate::admin_api::v1) async fn export(call: Call, (): (), (): ()) -> Result<Bytes, ApiError> {
+pub(in crate::admin_api::v1) async fn export(call: ApiCall, (): (), (): ()) -> Result<Bytes, ApiError> {
     let mut node = call.node().borrow_mut();
     let mut entries = transfer::export(node.file_access(), &node.settings());
     entries.extend(node.site_id().map(transfer::origin_entry));
@@ -25,7 +25,7 @@ pub(in crate::admin_api::v1) async fn export(call: Call, (): (), (): ()) -> Resu
 }
 
 pub(in crate::admin_api::v1) async fn import(
-    call: Call,
+    call: ApiCall,
     (): (),
     body: Bytes,
 ) -> Result<Json<SettingsChanged>, ApiError> {
@@ -68,7 +68,7 @@ pub(in crate::admin_api::v1) async fn import(
 }
 
 /// The reasons why this node cannot run the bridges among the imported `entries`.
-fn bridge_notes(call: &Call, entries: &[(String, Bytes)]) -> Vec<String> {
+fn bridge_notes(call: &ApiCall, entries: &[(String, Bytes)]) -> Vec<String> {
     let bridges = Vec::from_iter(entries.iter().filter_map(|(key, _)| key.strip_prefix(BRIDGE_PREFIX)));
     let mut notes = Vec::new();
     let stored = definitions::bridges(&[], &call.node().borrow().settings());

@@ -5,7 +5,7 @@ use crate::admin_api::access::calls::FindUsers;
 use crate::admin_api::access::session_cleanup;
 use crate::admin_api::activity::anti_entropy::FlushScope;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::devices::with_view;
 use crate::admin_api::v1::handlers::sessions::count_of_user;
@@ -17,7 +17,7 @@ use quorate_common::admin_types::v1::access::{
 };
 use quorate_common::config::{Config, explain_names};
 use quorate_node::access::users::{self, StoredUser as Stored};
-use quorate_node::access::{FileAccess, rules};
+use quorate_node::access::{FileUsersAndRules, rules};
 use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name, password_line};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
@@ -29,7 +29,7 @@ use std::collections::BTreeSet;
 pub(in crate::admin_api::v1) const IMPORT_BYTES_MAX: usize = SETTINGS_BYTES_MAX;
 
 pub(in crate::admin_api::v1) async fn list(
-    call: Call,
+    call: ApiCall,
     query: UsersQuery,
     (): (),
 ) -> Result<Json<UserPage>, ApiError> {
@@ -42,7 +42,7 @@ pub(in crate::admin_api::v1) async fn list(
     Ok(Json(page))
 }
 
-fn read_page(call: &Call, search: SearchTerm, pager: &Pager<String>) -> UserPage {
+fn read_page(call: &ApiCall, search: SearchTerm, pager: &Pager<String>) -> UserPage {
     let search = search.into_matcher();
     let node = call.node().borrow();
     let (files, settings) = (node.file_access(), node.settings());
@@ -66,7 +66,7 @@ fn read_page(call: &Call, search: SearchTerm, pager: &Pager<String>) -> UserPage
 }
 
 pub(in crate::admin_api::v1) async fn add(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<UserPassword>,
 ) -> ChangeReply {
@@ -86,7 +86,7 @@ pub(in crate::admin_api::v1) async fn add(
 }
 
 pub(in crate::admin_api::v1) async fn import(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<UserImport>,
 ) -> ChangeReply {
@@ -127,7 +127,7 @@ pub(in crate::admin_api::v1) async fn import(
 }
 
 pub(in crate::admin_api::v1) async fn set_password(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(request): Json<UserPassword>,
 ) -> ChangeReply {
@@ -156,7 +156,7 @@ pub(in crate::admin_api::v1) async fn set_password(
 }
 
 pub(in crate::admin_api::v1) async fn count_sessions(
-    call: Call,
+    call: ApiCall,
     UserQuery { name }: UserQuery,
     (): (),
 ) -> Result<Json<UserSessions>, ApiError> {
@@ -167,7 +167,7 @@ pub(in crate::admin_api::v1) async fn count_sessions(
     Ok(Json(count_of_user(&call, &name).await))
 }
 
-async fn exists_on_a_member(call: &Call, name: &str) -> bool {
+async fn exists_on_a_member(call: &ApiCall, name: &str) -> bool {
     let is_local = {
         let node = call.node().borrow();
         users::exists(node.file_access(), &node.settings(), name)
@@ -180,7 +180,7 @@ async fn exists_on_a_member(call: &Call, name: &str) -> bool {
 }
 
 pub(in crate::admin_api::v1) async fn remove(
-    call: Call,
+    call: ApiCall,
     UserQuery { name }: UserQuery,
     (): (),
 ) -> ChangeReply {
@@ -212,7 +212,7 @@ pub(in crate::admin_api::v1) async fn remove(
 /// Removes a user's replicated password or deletion marker, so that the user's entries in the members'
 /// password files apply again.
 pub(in crate::admin_api::v1) async fn unset(
-    call: Call,
+    call: ApiCall,
     UserQuery { name }: UserQuery,
     (): (),
 ) -> ChangeReply {
@@ -233,7 +233,7 @@ pub(in crate::admin_api::v1) async fn unset(
 /// Adds the warnings that accompany a new user.
 fn warn_about_logins(
     config: &Config,
-    files: &FileAccess,
+    files: &FileUsersAndRules,
     settings: &Settings,
     changed: &mut SettingsChanged,
 ) {
@@ -248,7 +248,7 @@ fn warn_about_logins(
     }
 }
 
-fn check_user(call: &Call, name: &str) -> Result<(), ApiError> {
+fn check_user(call: &ApiCall, name: &str) -> Result<(), ApiError> {
     check_user_name(name)?;
     call.audit(json!({ "user": name }));
     Ok(())

@@ -5,11 +5,13 @@ use super::policy::{change, check_filter, count};
 use crate::admin_api::archive::calls::{AwaitPurge, ClearLastValues, CountExcluded, PURGE_TIMEOUT};
 use crate::admin_api::archive::now_ms;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use futures_util::future::join;
 use hyper::StatusCode;
-use quorate_common::admin_types::archive::{ArchivePolicy, Deletion, DeletionName, DryRun, ReadingsDeleted};
+use quorate_common::admin_types::archive::{
+    ArchivePolicy, Deletion, DeletionSelector, DryRun, ReadingsDeleted,
+};
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::filter_sets::intersect;
 use serde_json::json;
@@ -18,7 +20,7 @@ use std::time::Duration;
 const DELETIONS_MAX: usize = 1_000;
 
 pub(in crate::admin_api::v1) async fn delete(
-    call: Call,
+    call: ApiCall,
     DryRun { dry_run }: DryRun,
     Json(mut deletion): Json<Deletion>,
 ) -> Result<Json<ReadingsDeleted>, ApiError> {
@@ -69,7 +71,7 @@ fn remember(policy: &mut ArchivePolicy, deletion: &Deletion) -> Result<(), ApiEr
 }
 
 /// Waits until the members have carried out `deletion`, and returns a warning for each one that has not.
-async fn await_members(call: &Call, deletion: &Deletion) -> Vec<String> {
+async fn await_members(call: &ApiCall, deletion: &Deletion) -> Vec<String> {
     let (cluster, clear) = (call.cluster(), ClearLastValues(deletion.clone()));
     let purge = cluster.call_all_within(&AwaitPurge, PURGE_TIMEOUT + Duration::from_secs(5));
     let (purged, cleared) = join(purge, cluster.call_all(&clear)).await;
@@ -85,8 +87,8 @@ async fn await_members(call: &Call, deletion: &Deletion) -> Vec<String> {
 }
 
 pub(in crate::admin_api::v1) async fn withdraw(
-    call: Call,
-    name: DeletionName,
+    call: ApiCall,
+    name: DeletionSelector,
     (): (),
 ) -> Result<Json<SettingsChanged>, ApiError> {
     check_filter(&call, &name.filter)?;
@@ -108,7 +110,7 @@ pub(in crate::admin_api::v1) async fn withdraw(
 
 /// The index of the only deletion with this `name`. A wider filter must not select the deletions inside it, because
 /// those may have been meant.
-fn find(deletions: &[Deletion], name: &DeletionName) -> Result<usize, ApiError> {
+fn find(deletions: &[Deletion], name: &DeletionSelector) -> Result<usize, ApiError> {
     let is_named = |it: &Deletion| it.filter == name.filter && name.id.is_none_or(|id| id == it.requested_ms);
     let mut found = (0..deletions.len()).filter(|index| is_named(&deletions[*index]));
     match (found.next(), found.next()) {

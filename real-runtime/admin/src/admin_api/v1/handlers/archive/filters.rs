@@ -5,7 +5,7 @@ use super::policy::{change, check_filter, count};
 use crate::admin_api::archive::calls::CountExcluded;
 use crate::admin_api::archive::{coordinator, now_ms};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::access::commit::parse_filter;
 use broker_core::FeatureLevel;
@@ -24,7 +24,7 @@ const REMOVED_FILTERS_MAX: usize = 64;
 const REMOVED_RETENTIONS_MAX: usize = 256;
 
 pub(in crate::admin_api::v1) async fn add(
-    call: Call,
+    call: ApiCall,
     DryRun { dry_run }: DryRun,
     Json(NewArchiveFilter { filter, keep_s }): Json<NewArchiveFilter>,
 ) -> Result<Json<FilterAdded>, ApiError> {
@@ -91,7 +91,7 @@ fn insert(policy: &mut ArchivePolicy, new: &ArchiveFilter, slowest_ms: i64) -> R
 }
 
 /// Waits until a copy records `filter`, and returns a warning for each holder that does not.
-async fn await_recording(call: &Call, filter: &str) -> Result<Vec<String>, ApiError> {
+async fn await_recording(call: &ApiCall, filter: &str) -> Result<Vec<String>, ApiError> {
     if !coordinator::confirm_filters(&call.server).await? {
         let why = "the filter is stored, but no copy records it yet; `quorate archive` shows the cause";
         return Err(ApiError::unavailable(why));
@@ -108,7 +108,7 @@ async fn await_recording(call: &Call, filter: &str) -> Result<Vec<String>, ApiEr
 }
 
 pub(in crate::admin_api::v1) async fn remove(
-    call: Call,
+    call: ApiCall,
     ArchiveFilterName { filter }: ArchiveFilterName,
     (): (),
 ) -> Result<Json<SettingsChanged>, ApiError> {
@@ -161,7 +161,7 @@ fn keep_retention(
 }
 
 /// Whether all members apply the same rules. An older member would drop them from the policy.
-fn has_retention_rules(call: &Call) -> bool {
+fn has_retention_rules(call: &ApiCall) -> bool {
     call.node().borrow().metadata().is_none_or(|metadata| metadata.level() >= FeatureLevel::RETENTION_RULES)
 }
 

@@ -6,20 +6,20 @@ pub(in crate::admin_api::v1) mod policy;
 pub(in crate::admin_api::v1) mod readings;
 pub(in crate::admin_api::v1) mod transfer;
 
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use hyper::StatusCode;
 use quorate_common::admin_types::archive::ArchivePolicy;
 use std::rc::Rc;
 
 /// Fails if the cluster cannot keep an archive.
-fn check_supported(call: &Call) -> Result<(), ApiError> {
+fn check_supported(call: &ApiCall) -> Result<(), ApiError> {
     call.server
         .archive_obstacle()
         .map_or(Ok(()), |obstacle| Err(ApiError::new(StatusCode::CONFLICT, obstacle)))
 }
 
-fn current_policy(call: &Call) -> Result<Rc<ArchivePolicy>, ApiError> {
+fn current_policy(call: &ApiCall) -> Result<Rc<ArchivePolicy>, ApiError> {
     check_supported(call)?;
     call.server.archive_policy().ok_or_else(no_archive)
 }

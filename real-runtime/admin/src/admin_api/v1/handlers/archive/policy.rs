@@ -4,7 +4,7 @@ use super::{check_supported, no_archive};
 use crate::admin_api::archive::calls::{COUNT_TIMEOUT, CountExcluded};
 use crate::admin_api::archive::{coordinator, routing};
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::access::commit::{commit, parse_filter};
 use broker_core::internal::archive::can_record;
@@ -17,7 +17,7 @@ use quorate_recorder::export::TimeRange;
 const FILTER_BYTES_MAX: usize = 512;
 
 pub(in crate::admin_api::v1) async fn status(
-    call: Call,
+    call: ApiCall,
     (): (),
     (): (),
 ) -> Result<Json<ArchiveStatus>, ApiError> {
@@ -30,7 +30,11 @@ pub(in crate::admin_api::v1) async fn status(
 
 /// Counts the readings that `request` selects, in the best copy. A change must be possible while no copy answers, so
 /// the result is then a lower bound of zero, and `warnings` has the cause.
-pub(super) async fn count(call: &Call, request: &CountExcluded, warnings: &mut Vec<String>) -> ReadingCount {
+pub(super) async fn count(
+    call: &ApiCall,
+    request: &CountExcluded,
+    warnings: &mut Vec<String>,
+) -> ReadingCount {
     let counted = async {
         let choice =
             routing::choose(&call.server, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX }).await?;
@@ -48,7 +52,7 @@ pub(super) async fn count(call: &Call, request: &CountExcluded, warnings: &mut V
 
 /// Commits a change of the policy, or of `default` if there is none.
 pub(super) async fn change(
-    call: &Call,
+    call: &ApiCall,
     default: Option<&ArchivePolicy>,
     change: &dyn Fn(&mut ArchivePolicy) -> Result<(), ApiError>,
 ) -> Result<SettingsChanged, ApiError> {
@@ -60,7 +64,7 @@ pub(super) async fn change(
     .await
 }
 
-pub(super) fn check_filter(call: &Call, text: &str) -> Result<(), ApiError> {
+pub(super) fn check_filter(call: &ApiCall, text: &str) -> Result<(), ApiError> {
     match parse_filter(call, text)? {
         _ if text.len() > FILTER_BYTES_MAX => Err(ApiError::bad_request(format!(
             "the filter is longer than {FILTER_BYTES_MAX} bytes; use wildcards"

@@ -5,7 +5,7 @@ use crate::admin_api::archive::queries::{ArchiveQuery, QueryFailure, QueryKind, 
 use crate::admin_api::archive::{now_ms, routing};
 use crate::admin_api::archive_state::queries::QueryChunk;
 use crate::admin_api::v1::body::{FileDownload, Json};
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::repeated::MultiValueQuery;
 use broker_core::TopicName;
@@ -31,7 +31,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const WARNING_BYTES_MAX: usize = 14 << 10;
 
 pub(in crate::admin_api::v1) async fn export(
-    call: Call,
+    call: ApiCall,
     MultiValueQuery(mut query): MultiValueQuery<ExportQuery>,
     (): (),
 ) -> Result<FileDownload, ApiError> {
@@ -46,7 +46,7 @@ pub(in crate::admin_api::v1) async fn export(
 }
 
 pub(in crate::admin_api::v1) async fn database(
-    call: Call,
+    call: ApiCall,
     MultiValueQuery(mut selection): MultiValueQuery<ReadingSelection>,
     (): (),
 ) -> Result<FileDownload, ApiError> {
@@ -56,7 +56,7 @@ pub(in crate::admin_api::v1) async fn database(
 }
 
 pub(in crate::admin_api::v1) async fn plot(
-    call: Call,
+    call: ApiCall,
     query: PlotQuery,
     (): (),
 ) -> Result<Json<Plot>, ApiError> {
@@ -73,7 +73,7 @@ pub(in crate::admin_api::v1) async fn plot(
 }
 
 pub(in crate::admin_api::v1) async fn topics(
-    call: Call,
+    call: ApiCall,
     query: ArchivedTopicsQuery,
     (): (),
 ) -> Result<Json<ArchivedTopics>, ApiError> {
@@ -81,7 +81,7 @@ pub(in crate::admin_api::v1) async fn topics(
 }
 
 pub(in crate::admin_api::v1) async fn gaps(
-    call: Call,
+    call: ApiCall,
     query: ArchiveGapsQuery,
     (): (),
 ) -> Result<Json<ArchiveGaps>, ApiError> {
@@ -106,7 +106,7 @@ fn repair_filters(selection: &mut ReadingSelection) -> Result<(), ApiError> {
 
 /// Starts a query at the best copy. Also returns what the answer may lack, which it may only if it `is_partial`.
 async fn start(
-    call: &Call,
+    call: &ApiCall,
     kind: QueryKind,
     is_partial: bool,
 ) -> Result<(QueryStream, Option<String>), ApiError> {

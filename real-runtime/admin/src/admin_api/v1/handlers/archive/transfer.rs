@@ -4,7 +4,7 @@ use super::current_policy;
 use crate::admin_api::archive::calls::{FetchInventory, FetchRows, ImportCoverage, ImportRows, encode_page};
 use crate::admin_api::archive::routing;
 use crate::admin_api::v1::body::Json;
-use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +20,7 @@ use std::time::Duration;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Responds with the ID of the best copy's node and its inventory, in postcard.
-pub(in crate::admin_api::v1) async fn inventory(call: Call, (): (), (): ()) -> Result<Bytes, ApiError> {
+pub(in crate::admin_api::v1) async fn inventory(call: ApiCall, (): (), (): ()) -> Result<Bytes, ApiError> {
     current_policy(&call)?;
     let range = TimeRange { since_ms: i64::MIN, until_ms: i64::MAX };
     let choice = routing::choose(&call.server, range).await.map_err(ApiError::unavailable)?;
@@ -34,7 +34,7 @@ pub(in crate::admin_api::v1) async fn inventory(call: Call, (): (), (): ()) -> R
 }
 
 /// Takes a node's ID and a [`RowRange`], and responds with a [`RowPage`], all in postcard.
-pub(in crate::admin_api::v1) async fn rows(call: Call, (): (), body: Bytes) -> Result<Bytes, ApiError> {
+pub(in crate::admin_api::v1) async fn rows(call: ApiCall, (): (), body: Bytes) -> Result<Bytes, ApiError> {
     let (node, range): (NodeId, RowRange) = postcard::from_bytes(&body).map_err(|_| malformed())?;
     let page = call
         .cluster()
@@ -46,7 +46,7 @@ pub(in crate::admin_api::v1) async fn rows(call: Call, (): (), body: Bytes) -> R
 
 /// Adds a [`RowPage`] to every reachable copy.
 pub(in crate::admin_api::v1) async fn import(
-    call: Call,
+    call: ApiCall,
     (): (),
     body: Bytes,
 ) -> Result<Json<ImportedPage>, ApiError> {
@@ -74,7 +74,7 @@ pub(in crate::admin_api::v1) async fn import(
 }
 
 pub(in crate::admin_api::v1) async fn coverage(
-    call: Call,
+    call: ApiCall,
     (): (),
     Json(ImportCoverageRequest { nodes, gaps, is_foreign }): Json<ImportCoverageRequest>,
 ) -> Result<Json<()>, ApiError> {
