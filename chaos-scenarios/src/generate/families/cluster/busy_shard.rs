@@ -28,6 +28,9 @@ fn make(seed: u64) -> Scenario {
         let weights = OpWeights { publish_qos1: 1, ..NOTHING };
         builder.work(publisher, (BEGIN_MS, BEGIN_MS + 2_600), (1, 1), weights, &["busy/a", "busy/b"]);
     }
+    // A shard logs only those messages that a persistent session subscribes to.
+    let logger = builder.durable("logger");
+    builder.subscribe(50, logger, "busy/#", QoS::AtLeastOnce);
     let (publisher, subscriber) = (builder.durable_v5("publisher"), builder.durable_v5("subscriber"));
     builder.subscribe(50, subscriber, "brief", QoS::AtLeastOnce);
     builder.leave(400, subscriber);
