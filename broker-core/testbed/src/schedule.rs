@@ -29,7 +29,7 @@ impl Testbed {
         match self.config.schedule {
             NodeScheduling::Stepwise => self.deliver_frames(),
             NodeScheduling::Batched | NodeScheduling::Shuffled => {
-                self.run_batches(!self.config.defers_timers)
+                self.run_batches(!self.config.defers_timers);
             }
         }
     }

@@ -131,7 +131,7 @@ fn only_a_group_with_a_durable_member_refuses() {
         for (connect, refusals) in [(clean("worker"), 0), (durable("worker"), 1)] {
             let (mut bed, sensor) = with_logger(shape, Overflow::default());
             bed.set_free_space(LOW_SPACE);
-            let worker = bed.subscriber(with_receive_max(1, connect), GROUP);
+            bed.subscriber(with_receive_max(1, connect), GROUP);
             let is_refused =
                 |_: &usize| bed.try_publish(sensor, message("jobs/a", "job")) != Some(ReasonCode::Success);
             assert_eq!((0..2 * LIMIT).find(is_refused).is_some(), refusals > 0);

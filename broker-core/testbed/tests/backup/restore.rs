@@ -225,7 +225,7 @@ fn session_keeps_its_owner() {
 fn share_of_a_clean_member_goes_to_a_durable_member() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("durable", "$share/workers/jobs");
-    let member = source.subscriber(clean("clean"), "$share/workers/jobs");
+    source.subscriber(clean("clean"), "$share/workers/jobs");
     let producer = source.connect("producer", false);
     ["1", "2", "3"].into_iter().for_each(|job| source.publish(producer, message("jobs", job)));
     let mut target = Testbed::new(FIVE);

@@ -170,7 +170,7 @@ impl ShardLeader {
                 }
             }
             Some(SequenceStamp { producer: RequestSender::Shard(from), .. }) => {
-                self.outboxes.confirm(from, cx)
+                self.outboxes.confirm(from, cx);
             }
             None => {}
         }

@@ -357,7 +357,7 @@ impl<'s> ModelledQueue<'s> {
         };
         let is_complete = model.faults.has_single_session_store()
             && sessions().last().is_some_and(|(lifetime, ..)| lifetime.at_rest)
-            && (conns.len() == 1 || conns.all(|conn| conn.expiry_s().0 > 0))
+            && (conns.clone().count() == 1 || conns.all(|conn| conn.expiry_s().0 > 0))
             && !has_counted_drops();
         if !is_complete {
             return;

@@ -2,7 +2,7 @@
 
 use super::host::{self, SimulatedHost};
 use super::topology::{JOINER, address};
-use super::world::{SimulatorCommand, World, pause};
+use super::world::{OperationsRun, SimulatorCommand, pause};
 use crate::run::engines::panics;
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, Runtime};
@@ -18,13 +18,13 @@ const TICK_MS: u64 = 10;
 
 thread_local! {
     /// All tasks run on one thread, but madsim requires `Send` task constructors.
-    static WORLD: RefCell<Option<Rc<World>>> = const { RefCell::new(None) };
+    static WORLD: RefCell<Option<Rc<OperationsRun>>> = const { RefCell::new(None) };
 }
 
 /// Runs `drive` on host 0 until the run is over. Returns the message of a panic.
 pub(super) fn run<F: Future<Output = ()> + 'static>(
-    world: &Rc<World>,
-    drive: fn(Rc<World>) -> F,
+    world: &Rc<OperationsRun>,
+    drive: fn(Rc<OperationsRun>) -> F,
 ) -> Option<String> {
     let mut config = madsim::Config::default();
     config.net.send_latency = Duration::from_micros(100)..Duration::from_millis(20);
@@ -38,7 +38,10 @@ pub(super) fn run<F: Future<Output = ()> + 'static>(
     ended.err().map(|_| panics::take().unwrap_or_default())
 }
 
-async fn supervise<F: Future<Output = ()> + 'static>(world: &Rc<World>, drive: fn(Rc<World>) -> F) {
+async fn supervise<F: Future<Output = ()> + 'static>(
+    world: &Rc<OperationsRun>,
+    drive: fn(Rc<OperationsRun>) -> F,
+) {
     let (handle, net) = (Handle::current(), NetSim::current());
     let hosts: [_; JOINER + 1] = std::array::from_fn(|node| {
         let process = move || async move {

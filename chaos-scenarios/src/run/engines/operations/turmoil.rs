@@ -2,7 +2,7 @@
 
 use super::host::{self, SimulatedHost};
 use super::topology::{JOINER, address};
-use super::world::{SimulatorCommand, World};
+use super::world::{OperationsRun, SimulatorCommand};
 use crate::run::engines::panics;
 use crate::run::engines::turmoil::net::TurmoilNet;
 use quorate_node::simulation;
@@ -16,8 +16,8 @@ const TICK: Duration = Duration::from_millis(20);
 
 /// Runs `drive` on host 0 until the run is over. Returns the message of a panic.
 pub(super) fn run<F: Future<Output = ()> + 'static>(
-    world: &Rc<World>,
-    drive: fn(Rc<World>) -> F,
+    world: &Rc<OperationsRun>,
+    drive: fn(Rc<OperationsRun>) -> F,
 ) -> Option<String> {
     let mut sim = turmoil::Builder::new()
         .rng_seed(world.seed)
