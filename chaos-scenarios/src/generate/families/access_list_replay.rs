@@ -9,9 +9,9 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, OpWeights, 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "access-list-replay",
     "queued or retained messages reach a client whose permission to read them was revoked, or are lost although it is restored",
-    "BIT-nats-2026-58209",
     make,
-);
+)
+.reported_in("BIT-nats-2026-58209");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("access-list-replay", seed);

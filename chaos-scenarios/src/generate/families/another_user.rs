@@ -8,7 +8,6 @@ use sim::scenario::{CleanStart, FaultKind, OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "foreign-user-takeover",
     "a client takes over or destroys the session of another user",
-    "ours",
     make,
 );
 

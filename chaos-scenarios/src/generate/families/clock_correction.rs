@@ -9,9 +9,9 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clock-correction",
     "a correction of the wall clock makes sessions or messages expire early",
-    "mosquitto#3238, mosquitto#3405, mosquitto#2205",
     make,
-);
+)
+.reported_in("mosquitto#3238, mosquitto#3405, mosquitto#2205");
 
 /// A month: a typical clock error of a device without a battery after a power cut.
 const MONTH_MS: i64 = 30 * 86_400_000;

@@ -9,15 +9,14 @@ use sim::scenario::{Action, OpWeights, Scenario};
 pub(super) const SEND_AND_DISCONNECT: ScenarioFamily = ScenarioFamily::new(
     "publish-and-disconnect",
     "publishes that are pipelined between CONNECT and DISCONNECT are lost",
-    "mosquitto's own test suite",
     send_and_disconnect,
 )
+.reported_in("mosquitto's own test suite")
 .of_one_version();
 
 pub(super) const EXPIRY: ScenarioFamily = ScenarioFamily::new(
     "disconnect-session-expiry",
     "the session expiry interval in DISCONNECT does not override the one in CONNECT",
-    "ours",
     expiry,
 )
 .of_one_version();
@@ -25,7 +24,6 @@ pub(super) const EXPIRY: ScenarioFamily = ScenarioFamily::new(
 pub(super) const FAULT_FREE: ScenarioFamily = ScenarioFamily::new(
     "no-faults",
     "an answer, a will or a CONNACK is delayed although there is no fault",
-    "ours",
     fault_free,
 )
 .of_one_version();

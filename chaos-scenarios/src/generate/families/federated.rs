@@ -15,28 +15,26 @@ pub(super) const ALL: [(&str, ScenarioFamily); 4] =
 const ONE_MESSAGE: ScenarioFamily = ScenarioFamily::new(
     "flooding/one-message",
     "one message circulates forever in a triangle of nodes that forward like bridges",
-    "mosquitto#3011, vernemq#753",
     one_message,
-);
+)
+.reported_in("mosquitto#3011, vernemq#753");
 
 const TWO_SESSIONS: ScenarioFamily = ScenarioFamily::new(
     "routes/two-sessions",
     "one client identifier is served on both sides of a partition",
-    "vernemq#180",
     two_sessions,
-);
+)
+.reported_in("vernemq#180");
 
 const RESTART: ScenarioFamily = ScenarioFamily::new(
     "routes/restart",
     "a restarted node does not advertise its sessions' subscriptions again",
-    "ours",
     restart,
 );
 
 const LARGE_PAYLOADS: ScenarioFamily = ScenarioFamily::new(
     "tree/large-payloads",
     "the tree changes while a message is half transmitted on a slow link",
-    "ours",
     large_payloads,
 );
 

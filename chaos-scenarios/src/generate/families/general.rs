@@ -4,19 +4,17 @@ use super::ScenarioFamily;
 use crate::generate::generator;
 
 pub(super) const SWARM: ScenarioFamily =
-    ScenarioFamily::new("swarm", "random clients, limits and faults", "ours", generator::scenario);
+    ScenarioFamily::new("swarm", "random clients, limits and faults", generator::scenario);
 
 pub(super) const CLUSTER_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-swarm",
     "random clients, limits, node faults and network faults on a cluster",
-    "ours",
     generator::cluster_scenario,
 );
 
 pub(super) const GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
     "guided-swarm",
     "the swarm, with buggify points and with faults that are aimed at half-done operations",
-    "ours",
     generator::scenario,
 )
 .guided();
@@ -24,7 +22,6 @@ pub(super) const GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-guided-swarm",
     "the cluster swarm, with buggify points and with faults that are aimed at half-done operations",
-    "ours",
     generator::cluster_scenario,
 )
 .guided();
@@ -33,7 +30,6 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 pub(super) static DENSE_SWARM: ScenarioFamily = ScenarioFamily::new(
     "dense-swarm",
     "many features, kinds of clients and faults at once, on a cluster with light workloads",
-    "ours",
     generator::dense_scenario,
 )
 .of_one_version();
@@ -41,7 +37,6 @@ pub(super) static DENSE_SWARM: ScenarioFamily = ScenarioFamily::new(
 pub(super) static DENSE_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
     "dense-guided-swarm",
     "the dense swarm, with buggify points and with faults that are aimed at half-done operations",
-    "ours",
     generator::dense_scenario,
 )
 .of_one_version()
@@ -52,7 +47,6 @@ pub(super) static DENSE_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-base-swarm",
     "the cluster swarm without its traits",
-    "ours",
     generator::cluster_base_scenario,
 );
 

@@ -5,12 +5,8 @@ use super::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use sim::history::{QoS, Subscription};
 use sim::scenario::{Action, OpWeights, ProtocolViolation, Scenario};
 
-pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "hostile-clients",
-    "a client that violates the protocol harms other clients",
-    "ours",
-    make,
-);
+pub(super) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("hostile-clients", "a client that violates the protocol harms other clients", make);
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("hostile-clients", seed);

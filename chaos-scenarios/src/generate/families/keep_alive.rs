@@ -8,7 +8,6 @@ use sim::scenario::{Direction, FaultKind, OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "keep-alive",
     "a silent client stays connected, or a live client is disconnected",
-    "ours",
     make,
 );
 

@@ -132,16 +132,11 @@ pub const ALL: &[ScenarioFamily] = &[
 
 impl ScenarioFamily {
     /// A family that allows no data loss, so that the checkers must reach a verdict on every invariant.
-    pub(crate) const fn new(
-        name: &'static str,
-        about: &'static str,
-        source: &'static str,
-        make: fn(u64) -> Scenario,
-    ) -> Self {
+    pub(crate) const fn new(name: &'static str, about: &'static str, make: fn(u64) -> Scenario) -> Self {
         ScenarioFamily {
             name,
             about,
-            source,
+            source: "ours",
             make: ScenarioSource::BuiltIn(make),
             seeded_bug: SeededBug::None,
             may_lose_data: false,
@@ -179,6 +174,11 @@ impl ScenarioFamily {
     /// Whether the family's scenarios come from a file.
     pub(crate) fn is_from_file(&self) -> bool {
         matches!(self.make, ScenarioSource::Template(_))
+    }
+
+    /// The same family, with the public reports of the failure that it looks for.
+    pub(crate) const fn reported_in(self, source: &'static str) -> Self {
+        ScenarioFamily { source, ..self }
     }
 
     /// The same family, but acknowledged data may be lost in it.

@@ -9,7 +9,6 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "permission-restored",
     "an accepted QoS 2 message is duplicated because its publisher briefly lost the permission to publish",
-    "ours",
     make,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-permissions",
     "a message is dispatched to a group member that may not read it, although another member may",
-    "ours",
     make,
 );
 

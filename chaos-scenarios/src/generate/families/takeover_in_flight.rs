@@ -8,9 +8,9 @@ use sim::scenario::{OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-in-flight",
     "in-flight messages are lost or duplicated when their session is taken over",
-    "rmqtt PR#477, vernemq#1744",
     make,
-);
+)
+.reported_in("rmqtt PR#477, vernemq#1744");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("takeover-in-flight", seed);

@@ -9,9 +9,9 @@ use sim::scenario::{OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "will-and-takeover",
     "a will is published although its client reconnected, or is missing although it did not",
-    "emqx#18565, emqx PR#11868",
     make,
-);
+)
+.reported_in("emqx#18565, emqx PR#11868");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("will-and-takeover", seed);

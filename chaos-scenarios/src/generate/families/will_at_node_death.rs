@@ -5,12 +5,9 @@ use super::builder::ScenarioBuilder;
 use sim::history::QoS;
 use sim::scenario::Scenario;
 
-pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "will-at-node-death",
-    "after the node dies a will is missing or duplicated",
-    "emqx#1668",
-    make,
-);
+pub(super) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("will-at-node-death", "after the node dies a will is missing or duplicated", make)
+        .reported_in("emqx#1668");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("will-at-node-death", seed);

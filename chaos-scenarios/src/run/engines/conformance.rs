@@ -21,28 +21,24 @@ pub const SCRIPTS: [ScenarioFamily; 4] = [
     ScenarioFamily::new(
         "script/node-dies",
         "a session does not survive the crash of its subscriber's node",
-        "ours",
         node_dies,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/leader-cut-off",
         "messages are lost or reordered while a shard leader is isolated",
-        "ours",
         leader_cut_off,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/wills-and-retained",
         "a late subscriber misses a retained message, or a will is not published",
-        "ours",
         wills_and_retained,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/session-moves",
         "messages are lost or reordered when a session is taken over across nodes",
-        "ours",
         session_moves,
     )
     .of_one_version(),

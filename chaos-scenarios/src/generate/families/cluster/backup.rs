@@ -14,7 +14,6 @@ use sim::scenario::{FaultKind, OpWeights, RandomRange, Scenario};
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backup-and-restore",
     "a backup under load and faults, restored into another topology, lacks or repeats a message",
-    "ours",
     make,
 )
 .of_one_version();

@@ -19,42 +19,36 @@ use sim::scenario::{
 pub(super) const SPAN: ScenarioFamily = ScenarioFamily::new(
     "push-window-overflow",
     "delivery stalls after one push window until the next publish, or reuses packet identifiers that are in flight",
-    "ours",
     span,
 );
 
 pub(super) const BEHIND: ScenarioFamily = ScenarioFamily::new(
     "snapshot-catch-up",
     "a lagging replica installs a partial or mixed snapshot, and loses acknowledged data when it leads",
-    "ours",
     behind,
 );
 
 pub(super) const LARGE: ScenarioFamily = ScenarioFamily::new(
     "large-messages",
     "a message larger than one frame, record or buffer is truncated or reordered",
-    "ours",
     large,
 );
 
 pub(super) const FLOOD: ScenarioFamily = ScenarioFamily::new(
     "leaderless-flood",
     "publishes pile up without bound while a shard has no leader, or the gateway never resumes reading",
-    "ours",
     flood,
 );
 
 pub(super) const MINUTE: ScenarioFamily = ScenarioFamily::new(
     "state-expiry",
     "state that a shard discards after a minute reappears, or was still needed",
-    "ours",
     minute,
 );
 
 pub(super) const CROWD: ScenarioFamily = ScenarioFamily::new(
     "mass-reconnect",
     "when many clients leave a node at once, some are never disconnected or get messages out of order",
-    "ours",
     crowd,
 );
 

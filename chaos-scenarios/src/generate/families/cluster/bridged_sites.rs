@@ -20,7 +20,6 @@ use sim::scenario::{
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "bridged-sites",
     "a bridge between two sites loses, repeats, reorders, alters or loops a message, or does not recover",
-    "ours",
     make,
 )
 .of_one_version()

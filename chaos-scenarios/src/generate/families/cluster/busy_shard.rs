@@ -8,7 +8,6 @@ use sim::scenario::{Action, Architecture, OpWeights, PublishSpec, RandomRange, S
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "busy-shard",
     "millisecond rounding accumulates with every log entry, so nothing expires in a busy shard",
-    "ours",
     make,
 );
 

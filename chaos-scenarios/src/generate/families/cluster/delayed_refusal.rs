@@ -17,7 +17,6 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "delayed-refusal",
     "an unlogged publish overtakes an earlier one whose refusal has not reached the gateway yet",
-    "ours",
     make,
 )
 .of_one_version();

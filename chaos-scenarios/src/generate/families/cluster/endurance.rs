@@ -11,14 +11,12 @@ pub(crate) static ALL: [ScenarioFamily; 2] = [PACKET_LOSS, RESTARTS_IN_A_ROW];
 const PACKET_LOSS: ScenarioFamily = ScenarioFamily::new(
     "packet-loss",
     "packet loss interrupts peer handshakes, and the links never recover",
-    "ours",
     packet_loss,
 );
 
 const RESTARTS_IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
     "restarts-in-a-row",
     "members restart in quick succession, and a link or a shard stays down afterwards",
-    "ours",
     restarts_in_a_row,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, RandomRange, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "forgotten-session",
     "one queue fills the disks and stops all publishers, or one low disk makes the cluster drop messages",
-    "ours",
     make,
 )
 .of_one_version();

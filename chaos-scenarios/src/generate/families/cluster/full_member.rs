@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "full-member-disk",
     "a member with a full disk keeps leading, counts towards a quorum, or does not recover when space returns",
-    "ours",
     make,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{BrokerOption, FaultKind, OpWeights, Scenario};
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "latency-budget",
     "paced event loops cause elections, delay a failover, or exceed their latency budget",
-    "ours",
     make,
 )
 .of_one_version();

@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lost-answer",
     "a subscriber gateway's acknowledgement is lost with a peer link, and the publisher waits forever",
-    "ours",
     make,
 )
 .of_one_version();

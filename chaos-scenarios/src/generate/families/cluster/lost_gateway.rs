@@ -11,9 +11,9 @@ use sim::scenario::{Action, FaultKind, NodeSpec, OpWeights, PublishSpec, Scenari
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lost-gateway",
     "readings from after a node's failure are lost with its consumers, or its dead devices stay online",
-    "mosquitto#769, mosquitto#2662, emqx#2446",
     make,
 )
+.reported_in("mosquitto#769, mosquitto#2662, emqx#2446")
 .of_one_version();
 
 const TOPICS: [&str; 3] = ["lab/a/t", "lab/b/t", "lab/c/t"];

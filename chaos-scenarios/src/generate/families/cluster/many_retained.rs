@@ -10,7 +10,6 @@ use sim::scenario::{Action, Architecture, FaultKind, OpWeights, PublishSpec, Sce
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "many-retained",
     "a subscriber receives only the first batch of many retained messages",
-    "ours",
     make,
 );
 

@@ -10,7 +10,6 @@ use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
     "node-joins",
     "a joining node's replicas take over before they have the acknowledged data, or their move disrupts clients",
-    "ours",
     |seed| {
         make("node-joins", seed, |scenario, at_ms| {
             members::join(scenario, at_ms);
@@ -21,7 +20,6 @@ pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
 pub(super) const REPLACE: ScenarioFamily = ScenarioFamily::new(
     "lost-node-replaced",
     "the data of a permanently failed node is lost, or its replica count is never restored",
-    "ours",
     |seed| {
         make("lost-node-replaced", seed, |scenario, at_ms| {
             let old = scenario.topology.nodes[seed as usize % scenario.topology.nodes.len()].node;
@@ -30,22 +28,18 @@ pub(super) const REPLACE: ScenarioFamily = ScenarioFamily::new(
     },
 );
 
-pub(super) const DRAIN: ScenarioFamily = ScenarioFamily::new(
-    "node-drained",
-    "draining a node leaves sessions unreachable",
-    "vernemq#1744",
-    |seed| {
+pub(super) const DRAIN: ScenarioFamily =
+    ScenarioFamily::new("node-drained", "draining a node leaves sessions unreachable", |seed| {
         make("node-drained", seed, |scenario, at_ms| {
             let node = members::join(scenario, at_ms);
             scenario.fault(at_ms + 6_000, at_ms + 11_000, FaultKind::Drain { node });
         })
-    },
-);
+    })
+    .reported_in("vernemq#1744");
 
 pub(super) const CORRUPTED: ScenarioFamily = ScenarioFamily::new(
     "corrupt-disk-replaced",
     "a node keeps running on a corrupted disk, or makes the others lose data",
-    "ours",
     |seed| {
         let (mut builder, at_ms) = served("corrupt-disk-replaced", seed);
         let (node, bits) = (builder.any_node(), u32::try_from(builder.ms(1, 40)).expect("a small number"));
@@ -58,7 +52,6 @@ pub(super) const CORRUPTED: ScenarioFamily = ScenarioFamily::new(
 pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
     "wiped-node-rejoins",
     "a wiped node rejoins under its old ID, votes twice in a term, and loses acknowledged data",
-    "ours",
     |seed| {
         let (mut builder, at_ms) = served("wiped-node-rejoins", seed);
         let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes.clone());
@@ -78,7 +71,6 @@ pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
 pub(super) const REPLICA_COUNT: ScenarioFamily = ScenarioFamily::new(
     "replica-count-changes",
     "a group loses acknowledged messages or its quorum while replicas are added or removed",
-    "ours",
     |seed| {
         let (mut builder, at_ms) = served("replica-count-changes", seed);
         // The second change often comes before the first one is complete.
@@ -101,7 +93,6 @@ pub(super) const REPLICA_COUNT: ScenarioFamily = ScenarioFamily::new(
 pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
     "two-of-five-fail",
     "a five-node cluster stops serving when two nodes fail permanently or are then removed",
-    "ours",
     |seed| {
         let mut builder = ScenarioBuilder::in_cluster("two-of-five-fail", seed);
         let template = builder.scenario.topology.nodes[0].clone();
@@ -134,7 +125,6 @@ pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
 pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
     "settings-change",
     "a member that was down, cut off or new misses a change of the settings, or applies it over a gap",
-    "ours",
     |seed| {
         let mut builder = ScenarioBuilder::in_cluster("settings-change", seed);
         let client = builder.durable("one");

@@ -12,9 +12,9 @@ use sim::scenario::{Action, FaultKind, OpWeights, PublishSpec, Scenario};
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "recorded-readings",
     "a queued QoS 0 message is lost, repeated or overtaken, or its arrival time is wrong",
-    "mosquitto#1511, mosquitto#1225",
     make,
-);
+)
+.reported_in("mosquitto#1511, mosquitto#1225");
 
 const TOPICS: [&str; 3] = ["lab/a", "lab/b", "lab/c/1"];
 const READINGS: OpWeights =

@@ -8,7 +8,6 @@ use sim::scenario::{Architecture, FaultKind, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-during-retry",
     "a message that waits for an unresponsive gateway reaches new subscribers after its publisher's later messages",
-    "ours",
     make,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "sys-topics",
     "a node's $SYS messages are late, duplicated or reordered, or outlive the node",
-    "ours",
     make,
 );
 

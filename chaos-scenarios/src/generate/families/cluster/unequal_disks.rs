@@ -10,7 +10,6 @@ use sim::scenario::{FaultKind, RandomRange, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unequal-disks",
     "a commit counts replicas that have not synced the entry, and a power loss then loses it",
-    "ours",
     make,
 );
 
@@ -69,7 +68,6 @@ fn power_loss_round(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
 pub(super) const IN_A_SYNC: ScenarioFamily = ScenarioFamily::new(
     "power-fails-in-a-sync",
     "a message is acknowledged while two of three replicas are still syncing it, and a power loss then loses it",
-    "ours",
     in_a_sync,
 )
 .of_one_version();

@@ -11,7 +11,6 @@ use sim::scenario::{Architecture, FaultKind, OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unlogged-publish-failover",
     "across a leader change, an acknowledged unlogged publish is lost, misses new subscribers, or is duplicated at QoS 2",
-    "ours",
     scenario,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{FailoverPolicy, OpWeights, Scenario};
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-upgrade",
     "members of different versions diverge, or cannot read each other's data",
-    "ours",
     make,
 );
 

@@ -8,9 +8,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "bridge-resume",
     "a resumed session resends without end, forgets a PUBREL, or ignores Receive Maximum",
-    "mosquitto#3275, mosquitto#2165, mosquitto#3002",
     make,
-);
+)
+.reported_in("mosquitto#3275, mosquitto#2165, mosquitto#3002");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("bridge-resume", seed);

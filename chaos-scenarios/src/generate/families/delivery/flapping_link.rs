@@ -4,12 +4,9 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::{FaultKind, OpWeights, Scenario};
 
-pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "flapping-link",
-    "a flapping connection loses subscriptions or messages",
-    "emqx PR#14248",
-    make,
-);
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("flapping-link", "a flapping connection loses subscriptions or messages", make)
+        .reported_in("emqx PR#14248");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("flapping-link", seed);

@@ -5,13 +5,10 @@ use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::QoS;
 use sim::scenario::{OpWeights, RandomRange, Scenario};
 
-pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "id-wrap",
-    "messages are lost or confused when packet identifiers wrap around",
-    "emqx#16296, emqx#17897, tbmq#207",
-    make,
-)
-.one_in(10);
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("id-wrap", "messages are lost or confused when packet identifiers wrap around", make)
+        .reported_in("emqx#16296, emqx#17897, tbmq#207")
+        .one_in(10);
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("id-wrap", seed);

@@ -5,12 +5,9 @@ use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::QoS;
 use sim::scenario::{Direction, FaultKind, Scenario};
 
-pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "lost-pubrel",
-    "PUBREL is lost, or a resend lacks DUP, without any crash",
-    "bifromq#281",
-    make,
-);
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("lost-pubrel", "PUBREL is lost, or a resend lacks DUP, without any crash", make)
+        .reported_in("bifromq#281");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("lost-pubrel", seed);

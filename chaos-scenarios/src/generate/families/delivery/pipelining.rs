@@ -8,9 +8,9 @@ use sim::scenario::{Action, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "pipelined-packets",
     "a client misses its own publish that is pipelined after its SUBSCRIBE or before its UNSUBSCRIBE",
-    "rmqtt's and mosquitto's own test suites",
     make,
-);
+)
+.reported_in("rmqtt's and mosquitto's own test suites");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("pipelined-packets", seed);

@@ -8,9 +8,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "pubcomp-without-delivery",
     "every publish is completed with PUBCOMP, and not every message is delivered",
-    "vernemq#496",
     make,
-);
+)
+.reported_in("vernemq#496");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("pubcomp-without-delivery", seed);

@@ -8,9 +8,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "qos2-replay",
     "a QoS 2 message is lost or duplicated when its handshake is interrupted and replayed",
-    "vernemq#2552",
     make,
-);
+)
+.reported_in("vernemq#2552");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("qos2-replay", seed);

@@ -8,7 +8,6 @@ use sim::scenario::{OpWeights, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "resubscribe",
     "replacing a subscription loses messages, or unsubscribing does not stop them",
-    "ours",
     make,
 );
 

@@ -7,9 +7,9 @@ use sim::scenario::Scenario;
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-backlog",
     "the backlog of a shared subscription waits for absent members, although another member is idle",
-    "vernemq#1958, vernemq#1434, vernemq#1869",
     make,
-);
+)
+.reported_in("vernemq#1958, vernemq#1434, vernemq#1869");
 
 const GROUP: &str = "$share/g/job/+";
 

@@ -7,9 +7,9 @@ use sim::scenario::{Action, FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-redispatch",
     "a departed group member's unacknowledged messages are not redispatched as MQTT specifies",
-    "emqx PR#9094, emqx PR#8527, vernemq#595",
     make,
-);
+)
+.reported_in("emqx PR#9094, emqx PR#8527, vernemq#595");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("shared-redispatch", seed);

@@ -7,9 +7,9 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "slow-consumer",
     "a slow consumer exceeds its limits, or its messages are dropped without a reported reason",
-    "vernemq#390",
     make,
-);
+)
+.reported_in("vernemq#390");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("slow-consumer", seed);

@@ -5,12 +5,9 @@ use crate::generate::families::builder::{NODE, ScenarioBuilder};
 use sim::history::QoS;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, StepProgress, Trigger};
 
-pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "suback-route",
-    "SUBACK or CONNACK is sent before the route is live",
-    "bifromq#281",
-    make,
-);
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("suback-route", "SUBACK or CONNACK is sent before the route is live", make)
+        .reported_in("bifromq#281");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("suback-route", seed);

@@ -8,7 +8,6 @@ use sim::scenario::{Action, FaultKind, OpWeights, Scenario, Threshold};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
     "a new subscriber sees a gap or a duplicate between the retained message and the live ones",
-    "ours",
     make,
 );
 

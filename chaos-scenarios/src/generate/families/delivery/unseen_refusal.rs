@@ -10,14 +10,12 @@ use sim::scenario::{Direction, FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unseen-refusal",
     "a refused message is resent, and is accepted behind later messages of its publisher",
-    "ours",
     |seed| refuse(ScenarioBuilder::new("unseen-refusal", seed), &[NODE]),
 );
 
 pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
     "unseen-refusal-of-members",
     "a message refused because of full member disks is resent, and is accepted behind later messages",
-    "ours",
     |seed| {
         let builder = ScenarioBuilder::on_three_nodes("unseen-refusal-of-members", seed, &[1, 2, 4]);
         let nodes = builder.nodes.clone();

@@ -9,7 +9,6 @@ use sim::scenario::Scenario;
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "async-crash",
     "with asynchronous durability, a crash does more damage than losing the latest writes",
-    "ours",
     make,
 )
 .may_forget();

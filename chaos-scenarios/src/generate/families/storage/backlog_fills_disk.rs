@@ -10,7 +10,6 @@ use sim::scenario::{Action, FaultKind, PublishSpec, RandomRange, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-disk",
     "a backlog fills the disk, and its subscriber cannot connect or its space never returns",
-    "ours",
     on_one_node,
 )
 .of_one_version();
@@ -18,7 +17,6 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-members",
     "a backlog fills the disks of some or all members, and the cluster deadlocks or a member stays full",
-    "ours",
     in_cluster,
 )
 .of_one_version();

@@ -6,8 +6,7 @@ use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily =
-    ScenarioFamily::new("bit-rot", "corruption in the middle of the log goes undetected", "ours", make)
-        .may_forget();
+    ScenarioFamily::new("bit-rot", "corruption in the middle of the log goes undetected", make).may_forget();
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("bit-rot", seed);

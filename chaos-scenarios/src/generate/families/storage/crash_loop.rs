@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, RandomRange, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "crash-loop",
     "repeated power losses shortly after each start lose data or revive stale log records",
-    "ours",
     make,
 );
 

@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "disk-full",
     "a full or failing disk loses acknowledged data, or the node does not recover",
-    "ours",
     make,
 );
 

@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "disk-full-recovery",
     "a temporarily full disk stops the node, loses acknowledged data, or is considered full forever",
-    "ours",
     make,
 );
 

@@ -7,7 +7,6 @@ use sim::scenario::{Action, PublishSpec, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiring-backlog",
     "expired messages keep a queue full, or their removal drops an unexpired or in-flight message",
-    "ours",
     make,
 );
 

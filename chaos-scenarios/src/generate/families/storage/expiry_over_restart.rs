@@ -7,7 +7,6 @@ use sim::scenario::{FaultKind, RandomRange, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiry-over-restart",
     "across a restart, a message outlives its expiry interval or the interval does not decrease",
-    "ours",
     make,
 );
 

@@ -10,12 +10,11 @@ const FINDS: &str =
     "a message segment is lost by a crash, a full disk, its compaction or a snapshot transfer";
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily =
-    ScenarioFamily::new(NAME, FINDS, "ours", |seed| with_backlog(ScenarioBuilder::new(NAME, seed)));
+    ScenarioFamily::new(NAME, FINDS, |seed| with_backlog(ScenarioBuilder::new(NAME, seed)));
 
 pub(in crate::generate::families) const LAGGING: ScenarioFamily = ScenarioFamily::new(
     "backlog-of-lagging-replica",
     "a replica leads without the segments of a snapshot that it has installed",
-    "ours",
     lagging,
 );
 

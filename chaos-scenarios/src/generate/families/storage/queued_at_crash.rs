@@ -7,9 +7,9 @@ use sim::scenario::Scenario;
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "queued-at-crash",
     "messages queued for offline clients are lost when the node goes down",
-    "vernemq#1577, vernemq#1700",
     make,
-);
+)
+.reported_in("vernemq#1577, vernemq#1700");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("queued-at-crash", seed);

@@ -9,7 +9,6 @@ use sim::scenario::{OpWeights, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-power-loss",
     "a replaced or deleted retained message reappears after a power loss",
-    "ours",
     make,
 );
 

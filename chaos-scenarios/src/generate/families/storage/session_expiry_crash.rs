@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "session-expiry-crash",
     "a crash resets, shortens or forgets the expiry of sessions",
-    "ours",
     make,
 );
 

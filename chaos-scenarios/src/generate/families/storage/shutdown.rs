@@ -5,12 +5,9 @@ use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
-    "shutdown",
-    "a graceful shutdown loses or reorders acknowledged messages",
-    "bifromq#55, bifromq#61",
-    make,
-);
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("shutdown", "a graceful shutdown loses or reorders acknowledged messages", make)
+        .reported_in("bifromq#55, bifromq#61");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("shutdown", seed);

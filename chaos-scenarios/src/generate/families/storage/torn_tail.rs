@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "torn-tail",
     "a torn last write, or a crash during recovery, loses acknowledged data",
-    "ours",
     make,
 );
 

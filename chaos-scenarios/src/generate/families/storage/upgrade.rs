@@ -9,7 +9,6 @@ use sim::scenario::{OpWeights, Scenario};
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "upgrade",
     "a newer release misreads or loses data that an older release acknowledged",
-    "ours",
     make,
 );
 

@@ -41,7 +41,6 @@ use world::{OperationsRun, pause};
 pub const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "operations",
     "a removed user gets in, or an alert is lost or repeated; needs --engine turmoil or madsim",
-    "ours",
     |seed| Scenario::cluster("operations", seed, 3, files::SHARDS, 3),
 )
 .of_one_version();

@@ -7,7 +7,6 @@ use sim::scenario::{Action, PublishSpec, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clean-session-burst",
     "the clean sessions of a gateway share one queue limit, so a burst for many of them is dropped",
-    "ours",
     make,
 );
 

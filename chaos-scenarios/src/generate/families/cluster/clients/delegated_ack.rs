@@ -9,7 +9,6 @@ use sim::scenario::{Architecture, FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "delegated-ack-failover",
     "a subscriber's gateway acknowledges a publish for a deposed leader, and newer subscribers miss it",
-    "ours",
     make,
 );
 

@@ -10,16 +10,16 @@ use sim::scenario::Scenario;
 pub(in crate::generate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
     "publisher-gateway-dies",
     "a publish that is resent through another gateway is lost or duplicated",
-    "vernemq#2552, bifromq#281",
     publisher,
-);
+)
+.reported_in("vernemq#2552, bifromq#281");
 
 pub(in crate::generate::families::cluster) const SUBSCRIBER: ScenarioFamily = ScenarioFamily::new(
     "subscriber-gateway-dies",
     "a session resumed on another node resends completed messages or loses pending ones",
-    "vernemq#1744, mosquitto#3275",
     subscriber,
-);
+)
+.reported_in("vernemq#1744, mosquitto#3275");
 
 fn publisher(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("publisher-gateway-dies", seed);

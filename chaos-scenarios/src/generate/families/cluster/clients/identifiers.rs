@@ -8,9 +8,9 @@ use sim::scenario::{Architecture, RandomRange, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "packet-id-wraparound",
     "after packet identifiers wrap around, two messages share one, or an acknowledgement completes the wrong message",
-    "emqx#16296, emqx#17897, tbmq#207",
     make,
-);
+)
+.reported_in("emqx#16296, emqx#17897, tbmq#207");
 
 /// With 64 shards, each shard has only 1,008 of a session's packet identifiers.
 const SHARDS: u16 = 64;

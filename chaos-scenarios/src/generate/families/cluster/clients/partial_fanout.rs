@@ -7,7 +7,6 @@ use sim::scenario::{Architecture, FaultKind, RandomRange, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "partial-fan-out",
     "an unlogged publish that one gateway delivered is delivered again when it is retried through the log",
-    "ours",
     make,
 );
 

@@ -12,7 +12,6 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "changing-identifier",
     "a late will shows a device as offline that has returned under another client identifier",
-    "ours",
     make,
 );
 

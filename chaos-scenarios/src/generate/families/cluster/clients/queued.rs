@@ -8,9 +8,9 @@ use sim::scenario::Scenario;
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-queued-at-crash",
     "an offline queue is lost or unavailable when one node goes down",
-    "vernemq#1577, vernemq#1700",
     make,
-);
+)
+.reported_in("vernemq#1577, vernemq#1700");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-queued-at-crash", seed);

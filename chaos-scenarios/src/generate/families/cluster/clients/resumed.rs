@@ -8,7 +8,6 @@ use sim::scenario::{FailoverPolicy, OpWeights, RandomRange, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "qos0-after-resume",
     "after a session resumes on another node, QoS 0 messages go to its old gateway and are lost or reordered",
-    "ours",
     make,
 );
 

@@ -10,7 +10,6 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-failover",
     "after a failover a replaced or deleted retained message reappears, or nodes disagree on it",
-    "ours",
     make,
 );
 

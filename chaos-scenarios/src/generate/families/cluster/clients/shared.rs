@@ -8,9 +8,9 @@ use sim::scenario::{Action, FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-shared",
     "a shared subscriber on a restarted node gets no messages, or two group members get the same one",
-    "vernemq#595, emqx PR#9094, emqx PR#8527",
     make,
-);
+)
+.reported_in("vernemq#595, emqx PR#9094, emqx PR#8527");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-shared", seed);

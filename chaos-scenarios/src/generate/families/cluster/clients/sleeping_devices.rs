@@ -10,7 +10,6 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, StepProgress, Trig
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "sleeping-devices",
     "an acknowledgement overtakes queued or retained messages, or a retained message overtakes its SUBACK",
-    "ours",
     make,
 );
 

@@ -9,7 +9,6 @@ use sim::scenario::{Action, Architecture, FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribing-while-others-publish",
     "an unlogged publish that races with pending subscriptions is reordered, duplicated or lost",
-    "ours",
     make,
 );
 

@@ -9,9 +9,9 @@ use sim::scenario::{CleanStart, FailoverPolicy, FaultKind, OpWeights, RandomRang
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-between-nodes",
     "during a takeover a session has two owners or none, and in-flight messages are lost or duplicated",
-    "rmqtt PR#477, vernemq#1744, emqx#18565",
     make,
-);
+)
+.reported_in("rmqtt PR#477, vernemq#1744, emqx#18565");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeover-between-nodes", seed);
@@ -52,7 +52,6 @@ fn make(seed: u64) -> Scenario {
 pub(in crate::generate::families::cluster) const IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
     "takeovers-in-a-row",
     "a delayed answer attaches a session to a stale connection, or the session expires while its client is connecting",
-    "ours",
     in_a_row,
 );
 
@@ -110,7 +109,6 @@ fn in_a_row(seed: u64) -> Scenario {
 pub(in crate::generate::families::cluster) const BEHIND_A_WILL: ScenarioFamily = ScenarioFamily::new(
     "takeover-behind-a-will",
     "a CONNECT that waits for a will is overtaken by a later CONNECT, and both connections stay open",
-    "ours",
     behind_a_will,
 )
 .of_one_version();

@@ -8,9 +8,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-will",
     "after a node dies a will is missing, duplicated, or published although its client reconnected",
-    "emqx#1668, emqx#18565, emqx PR#11868",
     make,
-);
+)
+.reported_in("emqx#1668, emqx#18565, emqx PR#11868");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-will", seed);

@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-power-loss",
     "acknowledged data that was only in memory is lost when all nodes lose power",
-    "ours",
     make,
 );
 

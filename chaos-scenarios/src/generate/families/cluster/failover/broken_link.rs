@@ -7,7 +7,6 @@ use sim::scenario::{Architecture, FaultKind, OpWeights, RandomRange, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribed-over-a-broken-link",
     "after a peer link breaks, a new subscriber misses the message that replaced a retained one",
-    "ours",
     make,
 );
 

@@ -10,7 +10,6 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clock-skew-failover",
     "after a power loss the new leader uses its own wrong wall clock, and everything expires early",
-    "ours",
     make,
 );
 

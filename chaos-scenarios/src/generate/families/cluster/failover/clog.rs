@@ -10,7 +10,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "swizzle-clog",
     "delayed peer frames arrive in a burst and are applied although they are stale",
-    "ours",
     make,
 );
 

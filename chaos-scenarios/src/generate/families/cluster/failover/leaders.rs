@@ -9,21 +9,16 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
     "leader-dies",
     "a dead leader's uncommitted entries are acknowledged, or its committed entries are lost",
-    "ours",
     uncommitted,
 );
 
-pub(in crate::generate::families::cluster) const ISOLATED: ScenarioFamily = ScenarioFamily::new(
-    "owner-partitioned",
-    "an isolated shard leader keeps acting as the leader",
-    "emqx PR#17424, emqx PR#17382, emqx PR#17269",
-    isolated,
-);
+pub(in crate::generate::families::cluster) const ISOLATED: ScenarioFamily =
+    ScenarioFamily::new("owner-partitioned", "an isolated shard leader keeps acting as the leader", isolated)
+        .reported_in("emqx PR#17424, emqx PR#17382, emqx PR#17269");
 
 pub(in crate::generate::families::cluster) const KILLED: ScenarioFamily = ScenarioFamily::new(
     "leader-killed",
     "failover after a leader's crash takes longer than an election",
-    "ours",
     killed,
 );
 

@@ -11,21 +11,18 @@ use sim::scenario::{FaultKind, OpWeights, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lease-expiry",
     "a gateway keeps serving after its lease expired, its requests are applied twice, or its clients are never detached",
-    "ours",
     outage,
 );
 
 pub(in crate::generate::families::cluster) const LONG_PAUSE: ScenarioFamily = ScenarioFamily::new(
     "long-pause",
     "a node resumes after a long pause with stale clients and stale leadership",
-    "ours",
     sleep,
 );
 
 pub(in crate::generate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
     "valid-lease-kept",
     "the shards drop a gateway whose lease is still valid, and the sessions of connected clients expire",
-    "ours",
     within_the_lease,
 )
 .of_one_version();

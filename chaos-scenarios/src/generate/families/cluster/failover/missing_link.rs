@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "missing-link",
     "the ends of a broken link keep leading, and each disconnects the clients that need the other's shards",
-    "ours",
     make,
 );
 

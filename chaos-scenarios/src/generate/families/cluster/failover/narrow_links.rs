@@ -9,14 +9,12 @@ use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 pub(in crate::generate::families::cluster) const ALL_LINKS: ScenarioFamily = ScenarioFamily::new(
     "low-bandwidth-links",
     "a large message or a burst delays heartbeats and leases, is resent, and disconnects other clients",
-    "ours",
     all_links,
 );
 
 pub(in crate::generate::families::cluster) const ONE_MEMBER: ScenarioFamily = ScenarioFamily::new(
     "low-bandwidth-member",
     "a member whose links cannot carry the load keeps leading, and stalls the clients of the healthy members",
-    "ours",
     one_member,
 );
 

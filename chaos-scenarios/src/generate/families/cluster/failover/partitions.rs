@@ -8,9 +8,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "partial-partitions",
     "nodes disagree on reachability under partitions, bridges, rings and one-way links, and violate an invariant",
-    "emqx PR#17269, emqx PR#14248",
     make,
-);
+)
+.reported_in("emqx PR#17269, emqx PR#14248");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("partial-partitions", seed);

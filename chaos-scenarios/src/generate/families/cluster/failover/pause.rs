@@ -8,7 +8,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "process-pause",
     "a node resumes after a pause and still acts as the leader and as the owner of its sessions",
-    "ours",
     make,
 );
 

@@ -10,14 +10,12 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
     "sessions-from-a-snapshot",
     "a session restored from a snapshot has lost its owner or its delivery state",
-    "ours",
     snapshot,
 );
 
 pub(in crate::generate::families::cluster) const LOG: ScenarioFamily = ScenarioFamily::new(
     "replaced-entries",
     "log entries that a later leader overwrote reappear after a restart and displace acknowledged ones",
-    "ours",
     log,
 );
 

@@ -9,9 +9,9 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-restart",
     "restarting one node disconnects other nodes' clients, loses or reorders messages, or leaves leadership unbalanced",
-    "bifromq#55, bifromq#61",
     make,
-);
+)
+.reported_in("bifromq#55, bifromq#61");
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("rolling-restart", seed);

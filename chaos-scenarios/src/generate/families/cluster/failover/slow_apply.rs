@@ -9,7 +9,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "slow-follower-apply",
     "a follower with a slow disk loses shard time, so messages expire late once it leads",
-    "ours",
     make,
 );
 

@@ -10,7 +10,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const AFTER_PAUSE: ScenarioFamily = ScenarioFamily::new(
     "resumed-follower",
     "a follower takes shard time from entries that waited in its socket during a pause, and messages expire late",
-    "ours",
     after_pause,
 )
 .of_one_version();
@@ -18,7 +17,6 @@ pub(in crate::generate::families::cluster) const AFTER_PAUSE: ScenarioFamily = S
 pub(in crate::generate::families::cluster) const AFTER_PARTITION: ScenarioFamily = ScenarioFamily::new(
     "rejoined-follower",
     "a follower takes shard time from the entries that it missed in an idle shard, and messages expire late",
-    "ours",
     after_absence,
 )
 .of_one_version();

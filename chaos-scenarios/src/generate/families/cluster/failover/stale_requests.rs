@@ -9,14 +9,12 @@ use sim::scenario::{FaultKind, RandomRange, Scenario};
 pub(in crate::generate::families::cluster) const PUBLISH: ScenarioFamily = ScenarioFamily::new(
     "stale-publish",
     "a publish delayed at an isolated gateway is applied after the client's later publishes",
-    "ours",
     publish,
 );
 
 pub(in crate::generate::families::cluster) const RELEASE: ScenarioFamily = ScenarioFamily::new(
     "stale-pubrel",
     "PUBCOMP is sent before every shard has released the packet identifier, so its next message counts as a duplicate",
-    "ours",
     release,
 );
 

@@ -11,7 +11,6 @@ use sim::scenario::{FaultKind, Scenario};
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "stalled-disk",
     "a member with a hung disk keeps leading, and stalls the clients of the healthy members",
-    "ours",
     make,
 );
 
