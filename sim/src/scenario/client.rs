@@ -198,7 +198,7 @@ impl Default for Backoff {
 
 /// A client's random operations at random intervals. Operations are drawn by weight from the
 /// client's own random stream.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Workload {
     /// When the workload begins.
     pub from: Instant,

@@ -231,12 +231,8 @@ impl ScenarioBuilder {
             pause_ms: RandomRange { min: pause_ms.0, max: pause_ms.1 },
             weights,
             topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
-            subscriptions: Vec::new(),
-            initial: 0,
-            subscription_ids: false,
             payload_bytes: RandomRange { min: 0, max: 200 },
-            expiry_percent: 0,
-            expiry_s: RandomRange::default(),
+            ..Workload::default()
         };
         self.spec(client).workload = Some(workload);
     }

@@ -161,7 +161,7 @@ fn visit_workload(fields: &mut TableVisitor<'_>, client: &mut ClientSpec, end: I
     ];
     let start = client.connect_at.unwrap_or(Instant::ZERO);
     if fields.is_reading() {
-        let mut workload = blank_workload();
+        let mut workload = Workload::default();
         visit_workload_keys(fields, &mut workload, start, end);
         client.workload = ACTIVITIES.iter().any(|key| fields.contains(key)).then_some(workload);
         for key in SETTINGS {
@@ -208,22 +208,6 @@ fn visit_workload_keys(fields: &mut TableVisitor<'_>, workload: &mut Workload, s
     fields.optional("expiry", &mut workload.expiry_s, RandomRange::default(), &RangeCodec(SECONDS));
     let percent = if workload.expiry_s == RandomRange::default() { 0 } else { 100 };
     fields.optional("expiry_percent", &mut workload.expiry_percent, percent, &PERCENT);
-}
-
-fn blank_workload() -> Workload {
-    Workload {
-        from: Instant::ZERO,
-        until: Instant::ZERO,
-        pause_ms: RandomRange::default(),
-        weights: OpWeights::default(),
-        topics: Vec::new(),
-        subscriptions: Vec::new(),
-        initial: 0,
-        subscription_ids: false,
-        payload_bytes: RandomRange::default(),
-        expiry_percent: 0,
-        expiry_s: RandomRange::default(),
-    }
 }
 
 /// The value of `qos` with which a workload needs the fewest other keys.

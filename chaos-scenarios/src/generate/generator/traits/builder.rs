@@ -266,12 +266,8 @@ impl<'a> SwarmBuilder<'a> {
             pause_ms,
             weights,
             topics: self.topics.clone(),
-            subscriptions: Vec::new(),
-            initial: 0,
-            subscription_ids: false,
             payload_bytes: RandomRange { min: 0, max: 40 },
-            expiry_percent: 0,
-            expiry_s: RandomRange::default(),
+            ..Workload::default()
         };
         self.spec(client).workload.insert(workload)
     }
