@@ -13,9 +13,8 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("foreign-user-takeover", seed);
-    let publisher = builder.durable("publisher");
     let weights = OpWeights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
-    builder.work(publisher, (100, 4_800), (10, 80), weights, &["t/a", "t/b"]);
+    builder.durable_publisher("publisher", (100, 4_800), (10, 80), weights, &["t/a", "t/b"]);
     let owner = builder.durable_v5("door");
     builder.subscribe(20, owner, "t/#", QoS::ExactlyOnce);
     for _ in 0..2 {

@@ -114,9 +114,46 @@ impl ScenarioBuilder {
         self.client(ClientSpec::clean(client_id, version))
     }
 
+    /// Adds a client with a persistent session that subscribes to `filter` at `at_ms`.
+    pub(super) fn durable_subscriber(
+        &mut self,
+        name: &str,
+        at_ms: u64,
+        filter: &str,
+        qos: QoS,
+    ) -> ClientIndex {
+        let client = self.durable(name);
+        self.subscribe(at_ms, client, filter, qos);
+        client
+    }
+
+    /// Adds a client with a persistent session and a random workload, as in [`ScenarioBuilder::work`].
+    pub(super) fn durable_publisher(
+        &mut self,
+        name: &str,
+        span: (u64, u64),
+        pause_ms: (u64, u64),
+        weights: OpWeights,
+        topics: &[&str],
+    ) -> ClientIndex {
+        let client = self.durable(name);
+        self.work(client, span, pause_ms, weights, topics);
+        client
+    }
+
     /// Mutable access to a client's specification.
     pub(super) fn spec(&mut self, client: ClientIndex) -> &mut ClientSpec {
         &mut self.scenario.clients[client.index()]
+    }
+
+    /// Mutable access to a client's random workload.
+    pub(super) fn workload(&mut self, client: ClientIndex) -> &mut Workload {
+        self.spec(client).workload.as_mut().expect("the client has a workload")
+    }
+
+    /// Delays a client's first connection until `at_ms`.
+    pub(super) fn first_connect(&mut self, at_ms: u64, client: ClientIndex) {
+        self.spec(client).connect_at = Some(Instant::from_millis(at_ms));
     }
 
     /// Gives a client this will message.
@@ -133,8 +170,16 @@ impl ScenarioBuilder {
         self.at(at_ms, client, subscribe_to(filter, qos))
     }
 
+    pub(super) fn unsubscribe(&mut self, at_ms: u64, client: ClientIndex, filter: &str) {
+        self.at(at_ms, client, Action::Unsubscribe { filters: vec![filter.to_owned()] });
+    }
+
     pub(super) fn publish(&mut self, at_ms: u64, client: ClientIndex, topic: &str, qos: QoS) -> StepId {
-        self.at(at_ms, client, Action::Publish(PublishSpec::new(topic, qos)))
+        self.publish_spec(at_ms, client, PublishSpec::new(topic, qos))
+    }
+
+    pub(super) fn publish_spec(&mut self, at_ms: u64, client: ClientIndex, spec: PublishSpec) -> StepId {
+        self.at(at_ms, client, Action::Publish(spec))
     }
 
     pub(super) fn connect(&mut self, at_ms: u64, client: ClientIndex) -> StepId {
@@ -165,11 +210,7 @@ impl ScenarioBuilder {
         let writer = self.durable_v5("time-writer");
         for topic in topics {
             let spec = PublishSpec::new(topic, QoS::AtLeastOnce);
-            self.at(
-                from_ms,
-                writer,
-                Action::Publish(PublishSpec { retain: true, expiry_s: Some(600), ..spec }),
-            );
+            self.publish_spec(from_ms, writer, PublishSpec { retain: true, expiry_s: Some(600), ..spec });
         }
         for number in 0..4 {
             let reader = self.durable_v5(&format!("time-reader{number}"));

@@ -4,7 +4,7 @@
 use super::ScenarioFamily;
 use super::builder::ScenarioBuilder;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clock-correction",
@@ -21,13 +21,12 @@ const LASTS_S: u32 = 60;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("clock-correction", seed);
-    let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "#", QoS::ExactlyOnce);
+    builder.durable_subscriber("watcher", 20, "#", QoS::ExactlyOnce);
     let publisher = builder.durable_v5("publisher");
     for topic in ["kept/a", "kept/b", "kept/c"] {
         let (at_ms, qos) = (builder.ms(100, 8_000), builder.reliable());
         let spec = PublishSpec { expiry_s: Some(LASTS_S), ..PublishSpec::new(topic, qos).retained() };
-        builder.at(at_ms, publisher, Action::Publish(spec));
+        builder.publish_spec(at_ms, publisher, spec);
     }
     for name in ["one", "two", "three"] {
         let client = builder.durable_v5(name);
@@ -53,8 +52,7 @@ fn make(seed: u64) -> Scenario {
         _ => FaultKind::PowerLoss { node },
     };
     builder.fault(10_000, 12_000, outage);
-    let late = builder.durable("late");
-    builder.subscribe(14_500, late, "kept/+", QoS::AtLeastOnce);
+    builder.durable_subscriber("late", 14_500, "kept/+", QoS::AtLeastOnce);
     builder.ends(16_000)
 }
 

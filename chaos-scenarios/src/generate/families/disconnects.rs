@@ -31,8 +31,7 @@ pub(super) const FAULT_FREE: ScenarioFamily = ScenarioFamily::new(
 fn send_and_disconnect(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("publish-and-disconnect", seed);
     for (name, qos) in [("reliable", QoS::ExactlyOnce), ("plain", QoS::AtMostOnce)] {
-        let reader = builder.durable(name);
-        builder.subscribe(1_000, reader, "device/#", qos);
+        builder.durable_subscriber(name, 1_000, "device/#", qos);
     }
     for number in 0..4 {
         let device = builder.clean(&format!("device{number}"));
@@ -63,8 +62,7 @@ fn send_and_disconnect(seed: u64) -> Scenario {
 
 fn expiry(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("disconnect-session-expiry", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (300, SETTLED_MS + 9_500), (50, 400), RELIABLE, &["t"]);
+    builder.durable_publisher("publisher", (300, SETTLED_MS + 9_500), (50, 400), RELIABLE, &["t"]);
     for name in ["one", "two", "three", "four"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = *builder.rng.pick(&[1, 3_600, u32::MAX]);
@@ -80,8 +78,7 @@ fn expiry(seed: u64) -> Scenario {
 
 fn fault_free(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("no-faults", seed);
-    let watcher = builder.durable("watcher");
-    builder.subscribe(50, watcher, "will/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("watcher", 50, "will/#", QoS::ExactlyOnce);
     for name in ["one", "two", "three", "four"] {
         let client = if builder.rng.chance(2, 3) { builder.durable(name) } else { builder.clean(name) };
         let (qos, delay_s) = (builder.reliable(), builder.ms(0, 3));

@@ -6,7 +6,7 @@ use super::builder::ScenarioBuilder;
 use broker_core::ids::NodeId;
 use chaos_checkers::architectures;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, RandomRange, Scenario};
+use sim::scenario::{FaultKind, NodeSpec, PublishSpec, RandomRange, Scenario};
 
 /// Each family, with the name of its architecture.
 pub(super) const ALL: [(&str, ScenarioFamily); 4] =
@@ -104,7 +104,7 @@ fn large_payloads(seed: u64) -> Scenario {
     builder.fault(1_000, back_ms, FaultKind::Kill { node: NodeId(1) });
     for at_ms in (2_900..5_000).step_by(100) {
         let publish = PublishSpec { payload_bytes: Some(8_000), ..PublishSpec::new("t/a", QoS::AtLeastOnce) };
-        builder.at(at_ms, publisher, Action::Publish(publish));
+        builder.publish_spec(at_ms, publisher, publish);
     }
     builder.ends(6_000)
 }

@@ -10,10 +10,8 @@ pub(super) const FAMILY: ScenarioFamily =
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("hostile-clients", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 3_500), (5, 40), RELIABLE, &["t/a", "t/b"]);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/+", QoS::ExactlyOnce);
+    builder.durable_publisher("publisher", (100, 3_500), (5, 40), RELIABLE, &["t/a", "t/b"]);
+    builder.durable_subscriber("subscriber", 20, "t/+", QoS::ExactlyOnce);
     let limits = &mut builder.scenario.topology.nodes[0].limits;
     limits.receive_max = 20;
     limits.topic_levels_max = 8;
@@ -21,7 +19,7 @@ fn make(seed: u64) -> Scenario {
         let hostile = builder.durable(&format!("hostile{number}"));
         let weights = OpWeights { violation: 3, subscribe: 1, publish_qos0: 2, ping: 1, ..NOTHING };
         builder.work(hostile, (100, 3_500), (10, 200), weights, &["t/a", "t/b/c/d/e/f/g/h/i/j"]);
-        let load = builder.spec(hostile).workload.as_mut().expect("set above");
+        let load = builder.workload(hostile);
         load.subscriptions = vec![Subscription::plain("t/#", QoS::AtLeastOnce)];
         for _ in 0..3 {
             let at_ms = builder.ms(200, 3_500);

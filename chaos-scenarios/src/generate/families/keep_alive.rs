@@ -13,8 +13,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("keep-alive", seed);
-    let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/#", QoS::AtLeastOnce);
+    builder.durable_subscriber("watcher", 20, "will/#", QoS::AtLeastOnce);
     for name in ["one", "two", "three"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         builder.spec(client).keep_alive_s = 1 + u16::try_from(builder.rng.below(2)).expect("below two");

@@ -15,8 +15,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("permission-restored", seed);
     let publisher = builder.durable_v5("publisher");
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "#", QoS::ExactlyOnce);
+    builder.durable_subscriber("subscriber", 20, "#", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (1, 30), EXACTLY_ONCE, &["t", "u"]);
     builder.spec(publisher).conduct.inflight_max = 8;
     let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };

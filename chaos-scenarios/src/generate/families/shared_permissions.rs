@@ -16,8 +16,7 @@ const TOPICS: [&str; 3] = ["job/a", "job/b", "job/c"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new(FAMILY.name, seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 3_500), (2, 40), RELIABLE, &TOPICS);
+    builder.durable_publisher("publisher", (200, 3_500), (2, 40), RELIABLE, &TOPICS);
     let mut members = Vec::new();
     for name in ["reader", "guest1", "guest2"] {
         let is_durable = builder.rng.chance(2, 3);

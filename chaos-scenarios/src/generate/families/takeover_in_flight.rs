@@ -16,8 +16,7 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("takeover-in-flight", seed);
     let publisher = builder.durable("publisher");
     builder.work(publisher, (200, 3_800), (2, 30), OpWeights { takeover: 1, ..many(20) }, &["t/a", "t/b"]);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 60);
     builder.work(subscriber, (300, 3_800), (20, 300), OpWeights { takeover: 1, ..NOTHING }, &[]);
     if builder.rng.chance(1, 2) {

@@ -11,8 +11,7 @@ pub(super) const FAMILY: ScenarioFamily =
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("will-at-node-death", seed);
-    let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/+", QoS::ExactlyOnce);
+    builder.durable_subscriber("watcher", 20, "will/+", QoS::ExactlyOnce);
     for name in ["one", "two", "three"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         let (qos, delay_s) = (builder.reliable(), u32::try_from(builder.rng.below(3)).expect("below three"));

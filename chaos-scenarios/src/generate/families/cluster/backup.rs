@@ -79,7 +79,7 @@ fn add_publisher(builder: &mut ScenarioBuilder, number: u64, backup_ms: u64) {
     let weights = OpWeights { publish_qos1: 8, publish_qos2: 12, retain: 4, clear: 1, ..NOTHING };
     builder.work(client, (300, backup_ms + 2_000), (5, 90), weights, &TOPICS);
     let max = *builder.rng.pick(&[100, 100, 100, 8_000]);
-    builder.spec(client).workload.as_mut().expect("set above").payload_bytes = RandomRange { min: 0, max };
+    builder.workload(client).payload_bytes = RandomRange { min: 0, max };
     if builder.rng.chance(1, 2) {
         builder.will(client, "lab/c/will", QoS::ExactlyOnce, 0);
     }

@@ -10,7 +10,6 @@ use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::GroupLimits;
 use broker_core::membership::ShardMap;
-use broker_core::time::Instant;
 use sim::history::{ClientIndex, QoS, Subscription};
 use sim::scenario::{
     Action, Architecture, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, Scenario,
@@ -71,7 +70,7 @@ fn span(seed: u64) -> Scenario {
     let writer = builder.durable("writer");
     for topic in &topics {
         let (at_ms, qos) = (builder.ms(50, 2_500), builder.reliable());
-        builder.at(at_ms, writer, Action::Publish(PublishSpec::new(topic, qos).retained()));
+        builder.publish_spec(at_ms, writer, PublishSpec::new(topic, qos).retained());
     }
     let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 4_500));
     for number in 0..builder.ms(1, 2) {
@@ -147,9 +146,8 @@ fn behind(seed: u64) -> Scenario {
         node.groups = limits;
     }
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
         let weights = OpWeights { retain: 1, ..RELIABLE };
-        builder.work(publisher, (200, 11_000), (5, 80), weights, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.durable_publisher(name, (200, 11_000), (5, 80), weights, &["t/a", "t/b", "t/c", "t/d"]);
     }
     let (awake, sleeper) = (builder.durable("awake"), builder.durable("sleeper"));
     for subscriber in [awake, sleeper] {
@@ -217,10 +215,10 @@ fn large(seed: u64) -> Scenario {
         let payload_bytes = Some(u32::try_from(bytes).expect("less than a megabyte"));
         let spec =
             PublishSpec { payload_bytes, retain: builder.rng.chance(1, 4), ..PublishSpec::new(topic, qos) };
-        builder.at(at_ms, publisher, Action::Publish(spec));
+        builder.publish_spec(at_ms, publisher, spec);
     }
     let late = builder.clean("late");
-    builder.spec(late).connect_at = Some(Instant::from_millis(4_500));
+    builder.first_connect(4_500, late);
     builder.subscribe(4_500, late, "#", QoS::AtLeastOnce);
     let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 5_000));
     inject_fault(&mut builder, ShardId(0), home, at_ms);
@@ -248,11 +246,7 @@ fn flood(seed: u64) -> Scenario {
     };
     builder.fault(from_ms, until_ms, kind);
     let begins_ms = from_ms + builder.ms(5, 50);
-    builder.at(
-        begins_ms,
-        publisher,
-        Action::Publish(PublishSpec::new(&topics[0], QoS::AtMostOnce).retained()),
-    );
+    builder.publish_spec(begins_ms, publisher, PublishSpec::new(&topics[0], QoS::AtMostOnce).retained());
     let span = (begins_ms + 5, begins_ms + builder.ms(450, 700));
     let weights = OpWeights { publish_qos0: 1, ..NOTHING };
     builder.work(publisher, span, (0, 0), weights, &[&topics[0]]);

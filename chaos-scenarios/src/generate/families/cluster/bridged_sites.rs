@@ -59,7 +59,7 @@ fn make(seed: u64) -> Scenario {
     for _ in 0..if has_large_messages { builder.rng.between(1, 2) } else { 0 } {
         let (at_ms, spec) = (builder.ms(300, 2_000), PublishSpec::new("up/a", builder.reliable()));
         let payload_bytes = Some(REMOTE_PACKET_BYTES_MAX + 1);
-        builder.at(at_ms, writer, Action::Publish(PublishSpec { payload_bytes, ..spec }));
+        builder.publish_spec(at_ms, writer, PublishSpec { payload_bytes, ..spec });
     }
 
     let mut rng = builder.rng.fork("rules");
@@ -125,7 +125,7 @@ fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], pre
     let weights = OpWeights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 12, ..NOTHING };
     builder.work(publisher, (300, WORK_MS), (1, 300), weights, &[]);
     let expiry_percent = *builder.rng.pick(&[0, 0, 30]);
-    let load = builder.spec(publisher).workload.as_mut().expect("the publisher has a workload");
+    let load = builder.workload(publisher);
     load.topics = TOPICS[site].map(|topic| format!("{prefix}{topic}")).into();
     (load.payload_bytes.max, load.expiry_percent, load.expiry_s) =
         (300, expiry_percent, RandomRange { min: 1, max: 8 });
@@ -134,11 +134,11 @@ fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], pre
         spec.user_properties =
             [("unit", "K"), ("unit", "mK")].map(|(name, unit)| (name.into(), unit.into())).into();
         let at_ms = builder.ms(300, WORK_MS);
-        builder.at(at_ms, publisher, Action::Publish(spec));
+        builder.publish_spec(at_ms, publisher, spec);
     }
 
     builder.work(writer, (300, WORK_MS), (1, 600), OpWeights { retain: 4, clear: 1, ..NOTHING }, &[]);
-    let load = builder.spec(writer).workload.as_mut().expect("the writer has a workload");
+    let load = builder.workload(writer);
     let topics =
         RETAINED[site].iter().flat_map(|parent| (0..3).map(move |n| format!("{prefix}{parent}/{n}")));
     (load.topics, load.payload_bytes.max) = (topics.collect(), 40);

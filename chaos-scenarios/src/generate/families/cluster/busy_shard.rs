@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::QoS;
-use sim::scenario::{Action, Architecture, OpWeights, PublishSpec, RandomRange, Scenario};
+use sim::scenario::{Architecture, OpWeights, PublishSpec, RandomRange, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "busy-shard",
@@ -23,9 +23,8 @@ fn make(seed: u64) -> Scenario {
         node.sync_us = RandomRange { min: 20, max: 60 };
     }
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
         let weights = OpWeights { publish_qos1: 1, ..NOTHING };
-        builder.work(publisher, (BEGIN_MS, BEGIN_MS + 2_600), (1, 1), weights, &["busy/a", "busy/b"]);
+        builder.durable_publisher(name, (BEGIN_MS, BEGIN_MS + 2_600), (1, 1), weights, &["busy/a", "busy/b"]);
     }
     // A shard logs only those messages that a persistent session subscribes to.
     let logger = builder.durable("logger");
@@ -36,7 +35,7 @@ fn make(seed: u64) -> Scenario {
     for _ in 0..5 {
         let at_ms = BEGIN_MS + builder.ms(100, 300);
         let spec = PublishSpec { expiry_s: Some(1), ..PublishSpec::new("brief", QoS::AtLeastOnce) };
-        builder.at(at_ms, publisher, Action::Publish(spec));
+        builder.publish_spec(at_ms, publisher, spec);
     }
     builder.connect(BEGIN_MS + 2_500, subscriber);
     builder.read_shard_time(&["clock"], BEGIN_MS - 100, BEGIN_MS + 2_600);

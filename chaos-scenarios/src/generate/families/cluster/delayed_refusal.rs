@@ -12,7 +12,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder};
 use crate::generate::generator::cluster;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "delayed-refusal",
@@ -36,7 +36,7 @@ fn make(seed: u64) -> Scenario {
         let (publisher, topic) = (builder.durable(&format!("publisher{number}")), format!("t/{number}"));
         builder.prefer_node(publisher, gateway);
         let logged = PublishSpec::new(&topic, QoS::AtLeastOnce).retained();
-        builder.at(STOP_MS - 200, publisher, Action::Publish(logged));
+        builder.publish_spec(STOP_MS - 200, publisher, logged);
         builder.publish(STOP_MS + 800, publisher, &topic, QoS::AtLeastOnce);
         builder.publish(STOP_MS + 1_700, publisher, &topic, QoS::AtLeastOnce);
     }

@@ -61,12 +61,10 @@ fn restarts_in_a_row(seed: u64) -> Scenario {
 /// Adds publishers and subscribers that work until `end_ms`, and finishes the scenario.
 fn with_traffic(mut builder: ScenarioBuilder, end_ms: u64) -> Scenario {
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, end_ms), (30, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.durable_publisher(name, (200, end_ms), (30, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
     for name in ["three", "four"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
     }
     builder.ends(end_ms)
 }

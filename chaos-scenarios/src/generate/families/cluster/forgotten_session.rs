@@ -41,6 +41,6 @@ fn make(seed: u64) -> Scenario {
         RELIABLE,
         &topics.iter().map(String::as_str).collect::<Vec<_>>(),
     );
-    builder.spec(camera).workload.as_mut().expect("set above").payload_bytes = RandomRange::exactly(4_000);
+    builder.workload(camera).payload_bytes = RandomRange::exactly(4_000);
     builder.ends(END_MS + 3_000)
 }

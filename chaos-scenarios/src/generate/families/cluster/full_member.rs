@@ -14,14 +14,12 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("full-member-disk", seed);
     for name in ["one", "two", "three"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 12_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
-        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
+        let publisher =
+            builder.durable_publisher(name, (200, 12_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.workload(publisher).payload_bytes.max = 1_000;
     }
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
-    let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", QoS::AtLeastOnce);
+    builder.durable_subscriber("subscriber", 50, "t/#", QoS::ExactlyOnce);
+    let sleeper = builder.durable_subscriber("sleeper", 50, "t/#", QoS::AtLeastOnce);
     builder.away(sleeper, 700, 12_500);
     for _ in 0..builder.ms(1, 4) {
         let (node, from_ms) = (builder.any_node(), builder.ms(500, 8_000));

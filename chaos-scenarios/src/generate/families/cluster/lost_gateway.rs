@@ -97,7 +97,7 @@ fn boot(
     let spec = builder.spec(client);
     spec.will.as_mut().expect("set above").retain = true;
     spec.connect_at = Some(Instant::from_millis(at_ms));
-    builder.at(at_ms + 1, client, Action::Publish(PublishSpec::new(topic, QoS::AtLeastOnce).retained()));
+    builder.publish_spec(at_ms + 1, client, PublishSpec::new(topic, QoS::AtLeastOnce).retained());
     client
 }
 
@@ -107,8 +107,7 @@ fn add_site(builder: &mut ScenarioBuilder) -> ClientIndex {
     let node = NodeId(nodes.len() as u32 + 1);
     nodes.push(NodeSpec { node, ..nodes[0].clone() });
     builder.nodes = vec![node];
-    let central = builder.durable("central");
-    builder.subscribe(50, central, "#", QoS::AtLeastOnce);
+    builder.durable_subscriber("central", 50, "#", QoS::AtLeastOnce);
     let link = builder.durable("bridge");
     // An MQTT 3.1.1 bridge fetches the remote broker's retained messages whenever it subscribes.
     let version = *builder.rng.pick(&[Version::V311, Version::V311, Version::V5]);

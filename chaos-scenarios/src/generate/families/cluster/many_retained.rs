@@ -3,9 +3,8 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
-use broker_core::time::Instant;
 use sim::history::QoS;
-use sim::scenario::{Action, Architecture, FaultKind, OpWeights, PublishSpec, Scenario, Threshold};
+use sim::scenario::{Architecture, FaultKind, OpWeights, PublishSpec, Scenario, Threshold};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "many-retained",
@@ -21,23 +20,17 @@ fn make(seed: u64) -> Scenario {
     for number in 0..builder.ms(70, 200) {
         let (at_ms, qos) = (builder.ms(50, 3_000), builder.any_qos());
         let spec = PublishSpec { retain: true, ..PublishSpec::new(&format!("m/{number}"), qos) };
-        builder.at(at_ms, writer, Action::Publish(spec));
+        builder.publish_spec(at_ms, writer, spec);
     }
-    let changer = builder.durable("changer");
-    builder.work(
-        changer,
-        (4_000, 7_000),
-        (5, 50),
-        OpWeights { retain: 3, clear: 1, ..NOTHING },
-        &["m/3", "m/14", "m/15", "m/92"],
-    );
+    let weights = OpWeights { retain: 3, clear: 1, ..NOTHING };
+    builder.durable_publisher("changer", (4_000, 7_000), (5, 50), weights, &["m/3", "m/14", "m/15", "m/92"]);
     for number in 0..3 {
         let reader = match builder.rng.chance(1, 2) {
             true => builder.durable(&format!("reader{number}")),
             false => builder.clean(&format!("reader{number}")),
         };
         let (at_ms, qos) = (builder.ms(4_000, 6_500), builder.any_qos());
-        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        builder.first_connect(at_ms, reader);
         builder.subscribe(at_ms, reader, "m/+", qos);
     }
     if builder.rng.chance(1, 2) {
@@ -46,7 +39,7 @@ fn make(seed: u64) -> Scenario {
         builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard: ShardId(0), otherwise, power: false });
     }
     let last = builder.clean("last");
-    builder.spec(last).connect_at = Some(Instant::from_millis(7_500));
+    builder.first_connect(7_500, last);
     builder.subscribe(7_500, last, "#", QoS::ExactlyOnce);
     if builder.rng.chance(1, 2) {
         builder.fault(

@@ -127,8 +127,7 @@ pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
     "a member that was down, cut off or new misses a change of the settings, or applies it over a gap",
     |seed| {
         let mut builder = ScenarioBuilder::in_cluster("settings-change", seed);
-        let client = builder.durable("one");
-        builder.subscribe(50, client, "t/#", QoS::AtLeastOnce);
+        let client = builder.durable_subscriber("one", 50, "t/#", QoS::AtLeastOnce);
         builder.work(client, (200, END_MS), (200, 600), RELIABLE, &["t/a", "t/b"]);
         for _ in 0..builder.rng.between(10, 25) {
             let (node, at_ms, count) =
@@ -185,12 +184,10 @@ fn served(name: &str, seed: u64) -> (ScenarioBuilder, u64) {
 /// Adds clients that publish and subscribe until [`END_MS`].
 fn add_clients(builder: &mut ScenarioBuilder) {
     for name in ["one", "two", "three"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, END_MS), (20, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.durable_publisher(name, (200, END_MS), (20, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
     for name in ["four", "five"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        let subscriber = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.will(subscriber, "t/will", QoS::AtLeastOnce, 0);
     }
     let passing = builder.clean("passing");

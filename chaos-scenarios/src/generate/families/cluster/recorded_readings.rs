@@ -64,7 +64,7 @@ fn add_recording_subscription(builder: &mut ScenarioBuilder) {
     let (gone, back) = (LEAVE_MS + builder.ms(0, 1_000), RETURN_MS + builder.ms(0, 3_000));
     builder.away(recorder, gone, back);
     let expiring = PublishSpec { expiry_s: Some(2), ..PublishSpec::new(TOPICS[0], QoS::AtLeastOnce) };
-    builder.at(gone + 500, gateway, Action::Publish(expiring));
+    builder.publish_spec(gone + 500, gateway, expiring);
 }
 
 /// Adds a sensor with a will message, which also tries to forge an arrival time.
@@ -80,5 +80,5 @@ fn add_sensor(builder: &mut ScenarioBuilder, number: u8) {
     }
     let user_properties = vec![(ARRIVAL_PROPERTY.to_owned(), "1".to_owned())];
     let forged = PublishSpec { user_properties, ..PublishSpec::new(TOPICS[0], QoS::AtLeastOnce) };
-    builder.at(gone - 100, sensor, Action::Publish(forged));
+    builder.publish_spec(gone - 100, sensor, forged);
 }

@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use broker_core::time::Instant;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -18,8 +17,7 @@ fn make(seed: u64) -> Scenario {
     for node in &mut builder.scenario.topology.nodes {
         node.report_every_ms = Some(period_ms);
     }
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 7_000), (20, 200), RELIABLE, &["a/b", "c"]);
+    builder.durable_publisher("publisher", (100, 7_000), (20, 200), RELIABLE, &["a/b", "c"]);
     let (watcher, glance) = (builder.durable("watcher"), builder.clean("glance"));
     let qos = builder.any_qos();
     builder.subscribe(50, watcher, "$SYS/#", qos);
@@ -37,7 +35,7 @@ fn make(seed: u64) -> Scenario {
         }
     }
     let late = builder.clean("late");
-    builder.spec(late).connect_at = Some(Instant::from_millis(7_000));
+    builder.first_connect(7_000, late);
     builder.subscribe(7_000, late, "$SYS/#", QoS::AtMostOnce);
     builder.maybe_slow_disk();
     builder.ends(8_000)

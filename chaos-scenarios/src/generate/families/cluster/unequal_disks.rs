@@ -21,14 +21,12 @@ fn make(seed: u64) -> Scenario {
         builder.scenario.topology.nodes[index].sync_us = RandomRange { min, max };
     }
     for name in ["one", "two", "three"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 12_000), (5, 100), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.durable_publisher(name, (200, 12_000), (5, 100), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
     // Clients cannot notice that a replica lost an already delivered message. So these two subscribers stay
     // offline until all faults have ended.
     for name in ["four", "five"] {
-        let sleeper = builder.durable(name);
-        builder.subscribe(50, sleeper, "t/#", QoS::ExactlyOnce);
+        let sleeper = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.away(sleeper, 700, 12_500);
     }
     let mut at_ms = builder.ms(1_000, 2_000);
@@ -85,8 +83,7 @@ fn in_a_sync(seed: u64) -> Scenario {
         node.sync_us = RandomRange { min: SYNC_MS * 950, max: SYNC_MS * 1_050 };
     }
     let end_ms = 3_000 + ROUNDS * ROUND_MS;
-    let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", QoS::AtLeastOnce);
+    let sleeper = builder.durable_subscriber("sleeper", 50, "t/#", QoS::AtLeastOnce);
     builder.away(sleeper, 2_000, end_ms - 1_000);
     let publisher = builder.durable("publisher");
     for round in 0..ROUNDS {

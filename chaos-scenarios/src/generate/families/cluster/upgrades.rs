@@ -22,12 +22,10 @@ fn make(seed: u64) -> Scenario {
     let (each_ms, from_ms) = (builder.ms(1_500, 3_500), builder.ms(500, 1_500));
     let end_ms = from_ms + each_ms * nodes.len() as u64;
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, end_ms), (20, 120), ALL_KINDS, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.durable_publisher(name, (200, end_ms), (20, 120), ALL_KINDS, &["t/a", "t/b", "t/c", "t/d"]);
     }
     for name in ["three", "four"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        let subscriber = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.will(subscriber, "t/will", QoS::AtLeastOnce, 1);
         // The session moves between nodes, and perhaps from one version to another.
         builder.spec(subscriber).failover = FailoverPolicy::Random;

@@ -14,8 +14,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("bridge-resume", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 2_000), (1, 10), RELIABLE, &["t/a", "t/b"]);
+    builder.durable_publisher("publisher", (100, 2_000), (1, 10), RELIABLE, &["t/a", "t/b"]);
     let bridge = builder.durable_v5("bridge");
     builder.spec(bridge).receive_max = Some(*builder.rng.pick(&[1, 2, 3, 5, 10]));
     builder.spec(bridge).conduct.ack_ms.max = builder.ms(0, 30);

@@ -10,14 +10,8 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily =
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("flapping-link", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(
-        publisher,
-        (100, 3_800),
-        (2, 30),
-        OpWeights { publish_qos0: 1, ..RELIABLE },
-        &["t/a", "t/b"],
-    );
+    let weights = OpWeights { publish_qos0: 1, ..RELIABLE };
+    let publisher = builder.durable_publisher("publisher", (100, 3_800), (2, 30), weights, &["t/a", "t/b"]);
     let mut clients = vec![publisher];
     for name in ["one", "two"] {
         let subscriber = if builder.rng.chance(3, 4) { builder.durable(name) } else { builder.clean(name) };

@@ -12,8 +12,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily =
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("lost-pubrel", seed);
     let publisher = builder.durable("publisher");
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/+", QoS::ExactlyOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 20, "t/+", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (2, 50), RELIABLE, &["t/a", "t/b"]);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 40);
     for _ in 0..builder.ms(3, 10) {

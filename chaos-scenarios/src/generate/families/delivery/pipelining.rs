@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{ScenarioBuilder, subscribe_to};
 use sim::history::QoS;
-use sim::scenario::{Action, Scenario};
+use sim::scenario::Scenario;
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "pipelined-packets",
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
                 builder.publish(at_ms, client, &topic, qos);
             }
             if builder.rng.chance(1, 2) {
-                builder.at(at_ms, client, Action::Unsubscribe { filters: vec![topic] });
+                builder.unsubscribe(at_ms, client, &topic);
             }
             at_ms += builder.ms(50, 600);
         }

@@ -15,8 +15,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("qos2-replay", seed);
     let publisher = builder.durable("publisher");
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t", QoS::ExactlyOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 20, "t", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (1, 60), EXACTLY_ONCE, &["t"]);
     builder.spec(publisher).conduct.inflight_max = 8;
     builder.spec(publisher).conduct.double_pubrel_percent = if builder.rng.chance(1, 2) { 30 } else { 0 };

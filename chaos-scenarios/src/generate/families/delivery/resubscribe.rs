@@ -13,8 +13,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("resubscribe", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 3_800), (1, 20), RELIABLE, &["t/a", "t/b", "t/c"]);
+    builder.durable_publisher("publisher", (100, 3_800), (1, 20), RELIABLE, &["t/a", "t/b", "t/c"]);
     for name in ["one", "two"] {
         let subscriber =
             if builder.rng.chance(2, 3) { builder.durable_v5(name) } else { builder.clean(name) };
@@ -22,7 +21,7 @@ fn make(seed: u64) -> Scenario {
         builder.work(subscriber, (50, 3_800), (10, 200), weights, &[]);
         let ids = builder.rng.chance(1, 2);
         let qos = [builder.reliable(), builder.any_qos(), builder.reliable()];
-        let workload = builder.spec(subscriber).workload.as_mut().expect("set above");
+        let workload = builder.workload(subscriber);
         workload.subscriptions = ["t/a", "t/+", "#"]
             .iter()
             .zip(qos)

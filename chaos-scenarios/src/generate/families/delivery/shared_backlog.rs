@@ -15,8 +15,7 @@ const GROUP: &str = "$share/g/job/+";
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new(FAMILY.name, seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (5_000, 7_500), (5, 40), RELIABLE, &["job/a", "job/b"]);
+    builder.durable_publisher("publisher", (5_000, 7_500), (5, 40), RELIABLE, &["job/a", "job/b"]);
     let mut workers = Vec::new();
     for number in 0..builder.ms(1, 4) {
         let (worker, qos) = (builder.durable(&format!("worker{number}")), builder.reliable());

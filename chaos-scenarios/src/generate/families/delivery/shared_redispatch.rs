@@ -13,8 +13,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("shared-redispatch", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 3_500), (2, 40), RELIABLE, &["job/a", "job/b"]);
+    builder.durable_publisher("publisher", (200, 3_500), (2, 40), RELIABLE, &["job/a", "job/b"]);
     for name in ["one", "two", "three"] {
         let member = if builder.rng.chance(2, 3) { builder.durable_v5(name) } else { builder.clean(name) };
         let qos = builder.reliable();
@@ -26,13 +25,7 @@ fn make(seed: u64) -> Scenario {
             0 => builder.fault(from_ms, until_ms, FaultKind::NoAck { client: member }),
             1 => builder.fault(from_ms, until_ms, FaultKind::ClientCrash { client: member }),
             2 => builder.away(member, from_ms, until_ms),
-            3 => {
-                builder.at(
-                    from_ms,
-                    member,
-                    Action::Unsubscribe { filters: vec!["$share/g/job/+".to_owned()] },
-                );
-            }
+            3 => builder.unsubscribe(from_ms, member, "$share/g/job/+"),
             4 => {
                 builder.fault(from_ms, from_ms + 300, FaultKind::NoAck { client: member });
                 builder.at(from_ms + 250, member, Action::Drop);

@@ -14,15 +14,9 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("slow-consumer", seed);
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(
-            publisher,
-            (100, 3_500),
-            (1, 12),
-            OpWeights { publish_qos0: 4, ..RELIABLE },
-            &["t/a", "t/b"],
-        );
-        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 4_000;
+        let weights = OpWeights { publish_qos0: 4, ..RELIABLE };
+        let publisher = builder.durable_publisher(name, (100, 3_500), (1, 12), weights, &["t/a", "t/b"]);
+        builder.workload(publisher).payload_bytes.max = 4_000;
     }
     let limits = &mut builder.scenario.topology.nodes[0].limits;
     limits.outbox_bytes_max = 16 << 10;

@@ -24,8 +24,7 @@ pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFam
 );
 
 fn refuse(mut builder: ScenarioBuilder, nodes: &[NodeId]) -> Scenario {
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     let client = builder.durable_v5("publisher");
     let weights = if builder.rng.chance(1, 2) { EXACTLY_ONCE } else { RELIABLE };
     builder.work(client, (300, 5_000), (20, 60), weights, &["t/a", "t/b"]);

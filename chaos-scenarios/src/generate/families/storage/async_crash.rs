@@ -15,10 +15,8 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("async-crash", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (50, 3_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    builder.durable_publisher("publisher", (50, 3_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
+    builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].durability = Durability::Async;
     for _ in 0..builder.ms(1, 3) {
         let at_ms = builder.ms(300, 3_000);

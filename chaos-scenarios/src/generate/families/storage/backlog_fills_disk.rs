@@ -5,7 +5,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, PublishSpec, RandomRange, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, RandomRange, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-disk",
@@ -59,12 +59,11 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
     for number in 0..*builder.rng.pick(&[0, 30]) {
         let spec = PublishSpec::new(&format!("kept/{number}"), QoS::AtLeastOnce);
         let spec = PublishSpec { retain: true, payload_bytes: Some(MESSAGE_BYTES), ..spec };
-        builder.at(100 + 10 * number, keeper, Action::Publish(spec));
+        builder.publish_spec(100 + 10 * number, keeper, spec);
     }
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (600, FILLED_MS), (10, 20), RELIABLE, &TOPICS);
-        let workload = builder.spec(publisher).workload.as_mut().expect("set above");
+        let publisher = builder.durable_publisher(name, (600, FILLED_MS), (10, 20), RELIABLE, &TOPICS);
+        let workload = builder.workload(publisher);
         workload.payload_bytes = RandomRange::exactly(MESSAGE_BYTES.into());
     }
     if builder.rng.chance(1, 3) {

@@ -10,10 +10,8 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily =
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("bit-rot", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (50, 2_500), (1, 15), RELIABLE, &["t/a", "t/b"]);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    builder.durable_publisher("publisher", (50, 2_500), (1, 15), RELIABLE, &["t/a", "t/b"]);
+    let subscriber = builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     let (gone, back) = (builder.ms(200, 800), builder.ms(1_500, 2_500));
     builder.away(subscriber, gone, back);
     let from_ms = builder.ms(800, 1_500);

@@ -18,8 +18,7 @@ fn make(seed: u64) -> Scenario {
     for name in ["pub1", "pub2"] {
         let publisher = builder.durable_v5(name);
         builder.work(publisher, (50, 3_500), (2, 30), EXACTLY_ONCE, &["t"]);
-        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes =
-            RandomRange::exactly(40);
+        builder.workload(publisher).payload_bytes = RandomRange::exactly(40);
     }
     for name in ["sub1", "sub2"] {
         let subscriber = builder.durable_v5(name);

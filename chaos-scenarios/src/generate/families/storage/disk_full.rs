@@ -13,11 +13,9 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("disk-full", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (50, 4_000), (1, 15), RELIABLE, &["t/a", "t/b"]);
-    builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 2_000;
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    let publisher = builder.durable_publisher("publisher", (50, 4_000), (1, 15), RELIABLE, &["t/a", "t/b"]);
+    builder.workload(publisher).payload_bytes.max = 2_000;
+    builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].segment_bytes = 16 << 10;
     builder.scenario.topology.nodes[0].snapshot_log_bytes = 16 << 10;
     for _ in 0..builder.ms(1, 4) {

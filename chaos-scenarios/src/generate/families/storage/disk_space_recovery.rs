@@ -14,15 +14,12 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("disk-full-recovery", seed);
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (50, 9_000), (2, 40), RELIABLE, &["t/a", "t/b"]);
-        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
+        let publisher = builder.durable_publisher(name, (50, 9_000), (2, 40), RELIABLE, &["t/a", "t/b"]);
+        builder.workload(publisher).payload_bytes.max = 1_000;
     }
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     // This client's queue fills. The client fetches its messages while the disk is full, or afterwards.
-    let sleeper = builder.durable("sleeper");
-    builder.subscribe(20, sleeper, "t/#", QoS::AtLeastOnce);
+    let sleeper = builder.durable_subscriber("sleeper", 20, "t/#", QoS::AtLeastOnce);
     let (from_ms, until_ms) = (builder.ms(200, 1_000), builder.ms(2_000, 9_000));
     builder.away(sleeper, from_ms, until_ms);
     let node = &mut builder.scenario.topology.nodes[0];

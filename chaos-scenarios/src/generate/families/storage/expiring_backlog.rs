@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
-use sim::scenario::{Action, PublishSpec, Scenario};
+use sim::scenario::{PublishSpec, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiring-backlog",
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
         let (qos, expiry_s) = (builder.reliable(), builder.rng.chance(7, 8).then_some(1));
         let payload_bytes = Some(*builder.rng.pick(&[20, 200]));
         let publish = PublishSpec { expiry_s, payload_bytes, ..PublishSpec::new("lab/heat", qos) };
-        builder.at(3_000 + 5 * number, sensor, Action::Publish(publish));
+        builder.publish_spec(3_000 + 5 * number, sensor, publish);
         if number.is_multiple_of(2) {
             builder.publish(11_000 + 5 * number, sensor, "lab/heat", qos);
         }

@@ -14,7 +14,7 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("expiry-over-restart", seed);
     let publisher = builder.durable_v5("publisher");
     builder.work(publisher, (200, 3_000), (10, 60), RELIABLE, &["t"]);
-    let load = builder.spec(publisher).workload.as_mut().expect("set above");
+    let load = builder.workload(publisher);
     load.expiry_percent = 80;
     load.expiry_s = RandomRange { min: 1, max: 6 };
     for name in ["one", "two"] {

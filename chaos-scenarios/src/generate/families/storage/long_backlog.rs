@@ -38,8 +38,7 @@ fn lagging(seed: u64) -> Scenario {
 fn with_backlog(mut builder: ScenarioBuilder) -> Scenario {
     let sensor = builder.durable("sensor");
     builder.work(sensor, (300, 4_000), (5, 25), RELIABLE, &["lab/1/heat", "lab/1/light", "lab/2/heat"]);
-    let alarm = builder.durable("alarm");
-    builder.work(alarm, (300, 4_000), (100, 300), RELIABLE, &["lab/1/door/open"]);
+    builder.durable_publisher("alarm", (300, 4_000), (100, 300), RELIABLE, &["lab/1/door/open"]);
     let viewer = builder.clean("viewer");
     builder.subscribe(50, viewer, "lab/2/+", QoS::AtLeastOnce);
     // The few messages for "guard" stay queued after "logger" has drained, which leaves sparse segments.

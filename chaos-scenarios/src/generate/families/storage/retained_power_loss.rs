@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use broker_core::time::Instant;
 use sim::history::QoS;
 use sim::scenario::{OpWeights, Scenario};
 
@@ -22,12 +21,11 @@ fn make(seed: u64) -> Scenario {
     for number in 0..builder.ms(3, 6) {
         let reader = builder.clean(&format!("reader{number}"));
         let at_ms = builder.ms(300, 4_300);
-        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        builder.first_connect(at_ms, reader);
         let qos = builder.any_qos();
         builder.subscribe(at_ms, reader, "r/+", qos);
     }
-    let last = builder.durable("last");
-    builder.subscribe(4_300, last, "#", QoS::ExactlyOnce);
+    builder.durable_subscriber("last", 4_300, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 4) {
         let at_ms = builder.ms(300, 3_500);
         builder.crash(at_ms);

@@ -13,8 +13,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("session-expiry-crash", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 16_000), (20, 200), RELIABLE, &["t"]);
+    builder.durable_publisher("publisher", (100, 16_000), (20, 200), RELIABLE, &["t"]);
     for name in ["one", "two", "three"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = 1 + u32::try_from(builder.rng.below(3)).expect("below three");

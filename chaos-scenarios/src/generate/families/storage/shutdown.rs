@@ -11,8 +11,7 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily =
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("shutdown", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (100, 4_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
+    builder.durable_publisher("publisher", (100, 4_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
     for name in ["one", "two"] {
         let subscriber = builder.durable(name);
         let qos = builder.reliable();

@@ -15,9 +15,8 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("torn-tail", seed);
     let publisher = builder.durable("publisher");
     builder.work(publisher, (50, 4_000), (1, 12), OpWeights { retain: 1, ..RELIABLE }, &["t/a", "t/b"]);
-    builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 3_000;
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    builder.workload(publisher).payload_bytes.max = 3_000;
+    builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].segment_bytes = *builder.rng.pick(&[8 << 10, 32 << 10, 128 << 10]);
     builder.scenario.topology.nodes[0].snapshot_log_bytes = *builder.rng.pick(&[8 << 10, 64 << 10]);
     let mut at_ms = 200;

@@ -17,8 +17,7 @@ fn make(seed: u64) -> Scenario {
     let weights =
         OpWeights { publish_qos0: 1, publish_qos1: 3, publish_qos2: 3, retain: 2, clear: 1, ..NOTHING };
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (100, 4_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
+        builder.durable_publisher(name, (100, 4_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
     }
     for name in ["three", "four"] {
         let subscriber = builder.durable(name);
@@ -34,8 +33,7 @@ fn make(seed: u64) -> Scenario {
     let at_ms = builder.ms(1_200, 2_500);
     // Messages are queued for this client while it is away, and its delayed will depends on its
     // return.
-    let absent = builder.durable("absent");
-    builder.subscribe(20, absent, "t/#", QoS::ExactlyOnce);
+    let absent = builder.durable_subscriber("absent", 20, "t/#", QoS::ExactlyOnce);
     builder.will(absent, "t/will", QoS::AtLeastOnce, 2);
     let (gone_ms, back_ms) = (builder.ms(200, 1_200), builder.ms(2_500, 5_000));
     builder.away(absent, gone_ms, back_ms);

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
-use sim::scenario::{Action, PublishSpec, Scenario};
+use sim::scenario::{PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clean-session-burst",
@@ -20,11 +20,7 @@ fn make(seed: u64) -> Scenario {
         let (qos, retain) = (builder.reliable(), builder.rng.chance(1, 2));
         builder.prefer_node(device, gateway);
         builder.subscribe(50, device, &topic, qos);
-        builder.at(
-            12_000,
-            operator,
-            Action::Publish(PublishSpec { retain, ..PublishSpec::new(&topic, qos) }),
-        );
+        builder.publish_spec(12_000, operator, PublishSpec { retain, ..PublishSpec::new(&topic, qos) });
     }
     builder.ends(13_000)
 }

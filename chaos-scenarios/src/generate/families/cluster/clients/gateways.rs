@@ -24,8 +24,8 @@ pub(in crate::generate::families::cluster) const SUBSCRIBER: ScenarioFamily = Sc
 fn publisher(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("publisher-gateway-dies", seed);
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 8_000), (2, 40), RELIABLE, &["t/a", "t/b", "t/c"]);
+        let publisher =
+            builder.durable_publisher(name, (200, 8_000), (2, 40), RELIABLE, &["t/a", "t/b", "t/c"]);
         let home = builder.any_node();
         builder.prefer_node(publisher, home);
         builder.spec(publisher).conduct.rising_ids = name == "one";
@@ -41,11 +41,9 @@ fn publisher(seed: u64) -> Scenario {
 
 fn subscriber(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscriber-gateway-dies", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 8_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c"]);
+    builder.durable_publisher("publisher", (200, 8_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c"]);
     for name in ["one", "two"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        let subscriber = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 300);
         builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
         builder.spec(subscriber).receive_max = *builder.rng.pick(&[None, Some(3), Some(20)]);

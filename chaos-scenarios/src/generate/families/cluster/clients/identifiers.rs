@@ -20,8 +20,7 @@ fn make(seed: u64) -> Scenario {
     builder.scenario.architecture = Architecture::Ownership { shards: SHARDS, replicas: 3 };
     let (shard, topics) = of_one_shard(SHARDS, 2);
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "s/#", sim::history::QoS::ExactlyOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 50, "s/#", sim::history::QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 3);
     builder.spec(subscriber).conduct.ack_ms = RandomRange { min: 0, max: *builder.rng.pick(&[0, 5, 40]) };
     let weights = if builder.rng.chance(1, 2) { EXACTLY_ONCE } else { RELIABLE };

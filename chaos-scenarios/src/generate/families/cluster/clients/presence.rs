@@ -7,7 +7,7 @@ use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, QoS, Version};
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "changing-identifier",
@@ -21,8 +21,7 @@ const END_MS: u64 = LOSS_MS + 20_000;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster(FAMILY.name, seed);
-    let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "state/+", QoS::ExactlyOnce);
+    builder.durable_subscriber("listener", 20, "state/+", QoS::ExactlyOnce);
     let (nodes, lost) = (builder.nodes.clone(), builder.any_node());
     let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != lost).collect();
     let loss_ms = LOSS_MS + builder.ms(0, 1_000);
@@ -54,8 +53,7 @@ fn make(seed: u64) -> Scenario {
             }
         }
     }
-    let reader = builder.durable("reader");
-    builder.subscribe(END_MS - 1_000, reader, "state/+", QoS::AtLeastOnce);
+    builder.durable_subscriber("reader", END_MS - 1_000, "state/+", QoS::AtLeastOnce);
     builder.ends(END_MS)
 }
 
@@ -82,5 +80,5 @@ fn boot(builder: &mut ScenarioBuilder, client_id: &str, topic: &str, node: NodeI
 
 fn retain(builder: &mut ScenarioBuilder, client: ClientIndex, topic: &str, at_ms: u64) {
     let spec = PublishSpec { retain: true, ..PublishSpec::new(topic, QoS::AtLeastOnce) };
-    builder.at(at_ms, client, Action::Publish(spec));
+    builder.publish_spec(at_ms, client, spec);
 }

@@ -24,8 +24,7 @@ fn make(seed: u64) -> Scenario {
         builder.prefer_node(publisher, home);
     }
     for name in ["three", "four"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        let subscriber = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.spec(subscriber).failover = FailoverPolicy::Next;
         let weights = OpWeights { takeover: 3, drop: 1, disconnect: 1, ..NOTHING };
         builder.work(subscriber, (400, 8_000), (150, 800), weights, &[]);

@@ -3,7 +3,6 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
-use broker_core::time::Instant;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, OpWeights, Scenario};
 
@@ -23,12 +22,11 @@ fn make(seed: u64) -> Scenario {
     for number in 0..builder.ms(3, 6) {
         let reader = builder.clean(&format!("reader{number}"));
         let at_ms = builder.ms(300, 7_500);
-        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        builder.first_connect(at_ms, reader);
         let (qos, filter) = (builder.any_qos(), *builder.rng.pick(&["r/+", "r/a", "#"]));
         builder.subscribe(at_ms, reader, filter, qos);
     }
-    let last = builder.durable("last");
-    builder.subscribe(7_500, last, "#", QoS::ExactlyOnce);
+    builder.durable_subscriber("last", 7_500, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 3) {
         let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
         let (otherwise, at_ms) = (builder.any_node(), builder.ms(500, 5_500));

@@ -3,7 +3,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use sim::scenario::{Action, FaultKind, Scenario};
+use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-shared",
@@ -14,8 +14,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-shared", seed);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 7_000), (5, 60), RELIABLE, &["job/a", "job/b", "job/c"]);
+    builder.durable_publisher("publisher", (200, 7_000), (5, 60), RELIABLE, &["job/a", "job/b", "job/c"]);
     for (index, node) in builder.nodes.clone().into_iter().enumerate() {
         let name = format!("member{node}");
         let member = if builder.rng.chance(2, 3) { builder.durable_v5(&name) } else { builder.clean(&name) };
@@ -30,13 +29,7 @@ fn make(seed: u64) -> Scenario {
             _ if index == 0 => {}
             0 => builder.fault(from_ms, until_ms, FaultKind::NoAck { client: member }),
             1 => builder.away(member, from_ms, until_ms),
-            2 => {
-                builder.at(
-                    from_ms,
-                    member,
-                    Action::Unsubscribe { filters: vec!["$share/g/job/+".to_owned()] },
-                );
-            }
+            2 => builder.unsubscribe(from_ms, member, "$share/g/job/+"),
             3 => {
                 builder.connect_to(from_ms, member, builder.nodes[0]);
             }

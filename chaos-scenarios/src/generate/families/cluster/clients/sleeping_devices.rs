@@ -19,7 +19,7 @@ fn make(seed: u64) -> Scenario {
     let operator = builder.durable("operator");
     for number in 0..6 {
         let settings = PublishSpec::new(&format!("settings/{number}"), builder.any_qos());
-        builder.at(SETTLED_MS - 2_000, operator, Action::Publish(settings.retained()));
+        builder.publish_spec(SETTLED_MS - 2_000, operator, settings.retained());
     }
     for number in 0..6 {
         let (name, commands) = (format!("device{number}"), format!("commands/{number}"));

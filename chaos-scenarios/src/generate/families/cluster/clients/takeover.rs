@@ -16,11 +16,10 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeover-between-nodes", seed);
     let publishing = OpWeights { publish_qos1: 20, publish_qos2: 20, takeover: 1, drop: 1, ..NOTHING };
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 6_000), (5, 50), publishing, &["t/a", "t/b", "t/c"]);
+    let publisher =
+        builder.durable_publisher("publisher", (200, 6_000), (5, 50), publishing, &["t/a", "t/b", "t/c"]);
     builder.spec(publisher).failover = FailoverPolicy::Next;
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(20, subscriber, "t/#", QoS::ExactlyOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 100);
     builder.spec(subscriber).failover = FailoverPolicy::Next;
     builder.work(subscriber, (300, 6_000), (100, 900), OpWeights { takeover: 1, ..NOTHING }, &[]);
@@ -65,8 +64,7 @@ fn in_a_row(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeovers-in-a-row", seed);
     builder.scenario.topology.peers.latency_us =
         RandomRange { min: 50, max: builder.rng.between(300, 8_000) };
-    let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "will/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("listener", 20, "will/#", QoS::ExactlyOnce);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
         builder.spec(client).session_expiry_s = *builder.rng.pick(&[1, 2, 3_600]);
@@ -121,8 +119,7 @@ fn behind_a_will(seed: u64) -> Scenario {
         let extra_ms = builder.ms(200, 500);
         builder.fault(SETTLED_MS, SETTLED_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
     }
-    let listener = builder.durable("listener");
-    builder.subscribe(20, listener, "will/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("listener", 20, "will/#", QoS::ExactlyOnce);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
         builder.prefer_node(client, here);

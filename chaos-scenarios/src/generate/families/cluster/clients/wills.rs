@@ -14,8 +14,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-will", seed);
-    let watcher = builder.durable("watcher");
-    builder.subscribe(20, watcher, "will/+", QoS::ExactlyOnce);
+    builder.durable_subscriber("watcher", 20, "will/+", QoS::ExactlyOnce);
     let affected = builder.any_node();
     for name in ["one", "two", "three", "four"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };

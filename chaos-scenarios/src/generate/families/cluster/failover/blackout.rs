@@ -16,16 +16,12 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-power-loss", seed);
     let weights = OpWeights { publish_qos1: 10, publish_qos2: 10, retain: 3, clear: 1, ..NOTHING };
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 7_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
+        builder.durable_publisher(name, (200, 7_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
     }
-    let subscriber = builder.durable("three");
-    builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
-    let sleeper = builder.durable("four");
-    builder.subscribe(50, sleeper, "t/+", QoS::AtLeastOnce);
+    builder.durable_subscriber("three", 50, "t/#", QoS::ExactlyOnce);
+    let sleeper = builder.durable_subscriber("four", 50, "t/+", QoS::AtLeastOnce);
     builder.away(sleeper, 600, 7_500);
-    let late = builder.durable("five");
-    builder.subscribe(7_800, late, "#", QoS::ExactlyOnce);
+    builder.durable_subscriber("five", 7_800, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 2) {
         let (nodes, at_ms) = (builder.nodes.clone(), builder.ms(1_000, 6_000));
         for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, at_ms) {

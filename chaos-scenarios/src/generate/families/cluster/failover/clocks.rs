@@ -5,7 +5,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
 use crate::generate::generator::cluster;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clock-skew-failover",
@@ -65,7 +65,7 @@ fn make(seed: u64) -> Scenario {
     for (at_ms, topic) in [(9_800, "will/before"), (15_000, "will/after")] {
         let spec =
             PublishSpec { expiry_s: Some(LASTS_S), ..PublishSpec::new(topic, QoS::AtLeastOnce).retained() };
-        builder.at(at_ms, control, Action::Publish(spec));
+        builder.publish_spec(at_ms, control, spec);
     }
     let late = builder.durable_v5("late");
     builder.subscribe(19_000, late, "will/+", QoS::AtLeastOnce);

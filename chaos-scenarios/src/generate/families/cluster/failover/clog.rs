@@ -16,10 +16,8 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("swizzle-clog", seed);
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
-        let subscriber = builder.durable(&format!("of {name}"));
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        builder.durable_publisher(name, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
+        builder.durable_subscriber(&format!("of {name}"), 50, "t/#", QoS::ExactlyOnce);
     }
     for _ in 0..builder.ms(1, 3) {
         let nodes = builder.nodes.clone();

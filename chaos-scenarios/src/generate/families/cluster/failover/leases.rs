@@ -88,8 +88,8 @@ fn sleep(seed: u64) -> Scenario {
 /// Clients of every kind that connect to this node first: a publisher, one that publishes retained
 /// messages, a durable subscriber and a clean one. Each may have a will.
 fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<ClientIndex> {
-    let publisher = builder.durable(&format!("publisher{node}"));
-    builder.work(publisher, (200, end_ms), (20, 250), RELIABLE, &TOPICS);
+    let publisher =
+        builder.durable_publisher(&format!("publisher{node}"), (200, end_ms), (20, 250), RELIABLE, &TOPICS);
     let retaining = builder.durable(&format!("retaining{node}"));
     let weights = OpWeights { retain: 3, clear: 1, publish_qos0: 1, ..NOTHING };
     builder.work(retaining, (200, end_ms), (50, 600), weights, &["r/a", "r/b"]);

@@ -4,7 +4,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::QoS;
-use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const ALL_LINKS: ScenarioFamily = ScenarioFamily::new(
     "low-bandwidth-links",
@@ -58,8 +58,7 @@ fn narrow(
 
 /// Adds a sensor at each node, and a subscriber for the sensors' readings and the cameras' pictures.
 fn add_bystanders(builder: &mut ScenarioBuilder, end_ms: u64) {
-    let logger = builder.durable("logger");
-    builder.subscribe(50, logger, "#", QoS::AtLeastOnce);
+    builder.durable_subscriber("logger", 50, "#", QoS::AtLeastOnce);
     for node in builder.nodes.clone() {
         let name = format!("sensor{node}");
         let sensor = if builder.rng.chance(1, 2) { builder.durable(&name) } else { builder.clean(&name) };
@@ -80,6 +79,6 @@ fn add_camera(builder: &mut ScenarioBuilder, number: u32, gateway: NodeId, (coun
     let (qos, payload_bytes) = (builder.reliable(), Some(u32::try_from(bytes).expect("at most a megabyte")));
     for _ in 0..count {
         let picture = PublishSpec { payload_bytes, ..PublishSpec::new(&topic, qos) };
-        builder.at(SETTLED_MS, camera, Action::Publish(picture));
+        builder.publish_spec(SETTLED_MS, camera, picture);
     }
 }

@@ -15,8 +15,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("partial-partitions", seed);
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
+        builder.durable_publisher(name, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
     }
     for name in ["three", "four", "five"] {
         let subscriber = if builder.rng.chance(1, 3) { builder.clean(name) } else { builder.durable(name) };

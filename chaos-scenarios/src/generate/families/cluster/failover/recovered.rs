@@ -27,8 +27,7 @@ fn snapshot(seed: u64) -> Scenario {
         node.snapshot_log_bytes = 2 << 10;
     }
     // These messages fill the log, so that snapshots replace all entries of the session.
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (200, 4_000), (10, 40), RELIABLE, &TOPICS);
+    builder.durable_publisher("publisher", (200, 4_000), (10, 40), RELIABLE, &TOPICS);
     let owner = builder.durable_v5("door");
     let qos = builder.reliable();
     builder.subscribe(50, owner, "t/#", qos);
@@ -49,8 +48,7 @@ fn log(seed: u64) -> Scenario {
     for node in &mut builder.scenario.topology.nodes {
         node.snapshot_log_bytes = 16 << 20;
     }
-    let sleeper = builder.durable("sleeper");
-    builder.subscribe(50, sleeper, "t/#", QoS::ExactlyOnce);
+    let sleeper = builder.durable_subscriber("sleeper", 50, "t/#", QoS::ExactlyOnce);
     builder.away(sleeper, 700, 16_000);
     // An isolated node keeps appending its own client's publishes.
     let mut at_ms = 1_000;

@@ -20,12 +20,10 @@ fn make(seed: u64) -> Scenario {
     let (each_ms, down_ms) = (builder.ms(1_500, 4_000), builder.ms(100, 1_500));
     let end_ms = 1_500 + each_ms * nodes.len() as u64;
     for name in ["one", "two"] {
-        let publisher = builder.durable(name);
-        builder.work(publisher, (200, end_ms), (10, 100), RELIABLE, &["t/a", "t/b", "t/c"]);
+        builder.durable_publisher(name, (200, end_ms), (10, 100), RELIABLE, &["t/a", "t/b", "t/c"]);
     }
     for name in ["three", "four"] {
-        let subscriber = builder.durable(name);
-        builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
+        let subscriber = builder.durable_subscriber(name, 50, "t/#", QoS::ExactlyOnce);
         builder.will(subscriber, "t/will", QoS::AtLeastOnce, 0);
     }
     let passing = builder.clean("passing");

@@ -19,8 +19,7 @@ fn make(seed: u64) -> Scenario {
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     let (slow, lost) = (order[0], order[1]);
     builder.read_shard_time(&TOPICS, 200, 12_000);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", QoS::AtLeastOnce);
+    builder.durable_subscriber("subscriber", 50, "t/#", QoS::AtLeastOnce);
     let publisher = builder.durable("publisher");
     builder.prefer_node(publisher, lost);
     builder.work(publisher, (1_500, 2_400), (5, 20), RELIABLE, &TOPICS);

@@ -31,8 +31,7 @@ const READ_MS: u64 = 14_000;
 fn write_entries(builder: &mut ScenarioBuilder, until_ms: u64) -> [NodeId; 3] {
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     builder.read_shard_time(&TOPICS, 200, READ_MS);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", QoS::AtLeastOnce);
+    let subscriber = builder.durable_subscriber("subscriber", 50, "t/#", QoS::AtLeastOnce);
     let publisher = builder.durable("publisher");
     for client in [subscriber, publisher] {
         builder.prefer_node(client, order[1]);

@@ -45,8 +45,7 @@ fn release(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(RELEASE.name, seed, &[4, 8]);
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     let (home, stop, far) = (order[0], order[1], order[2]);
-    let listener = builder.durable("listener");
-    builder.subscribe(50, listener, "t/#", QoS::ExactlyOnce);
+    builder.durable_subscriber("listener", 50, "t/#", QoS::ExactlyOnce);
     let extra_ms = builder.ms(600, 900);
     builder.fault(2_500, 6_000, FaultKind::PeerLatency { from: stop, to: far, extra_ms });
     for (number, topic) in TOPICS.into_iter().cycle().take(8).enumerate() {

@@ -4,7 +4,6 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::internal::base::rng::mix;
-use broker_core::time::Instant;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -20,10 +19,8 @@ const SLOW_END_MS: u64 = 20_000;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[2, 4]);
-    let subscriber = builder.durable("subscriber");
-    builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
-    let publisher = builder.durable("publisher");
-    builder.work(publisher, (2_000, END_MS), (100, 300), RELIABLE, &TOPICS);
+    builder.durable_subscriber("subscriber", 50, "t/#", QoS::ExactlyOnce);
+    let publisher = builder.durable_publisher("publisher", (2_000, END_MS), (100, 300), RELIABLE, &TOPICS);
     let (node, from_ms) = (builder.any_node(), builder.ms(3_000, 4_000));
     if mix(seed).is_multiple_of(4) {
         let extra_ms = builder.ms(300, 450);
@@ -37,7 +34,7 @@ fn make(seed: u64) -> Scenario {
         [from_ms + 50, from_ms + 100, from_ms + 150, END_MS - 1_500].into_iter().enumerate()
     {
         let newcomer = builder.durable(&format!("newcomer{number}"));
-        builder.spec(newcomer).connect_at = Some(Instant::from_millis(at_ms));
+        builder.first_connect(at_ms, newcomer);
     }
     // The other members learn of the recovery only over a new link.
     if builder.rng.chance(3, 4) {
