@@ -46,8 +46,7 @@ fn make(seed: u64) -> Scenario {
     builder.connect(lost_ms + 500, late);
     builder.subscribe(lost_ms + 600, late, "+/+", QoS::AtLeastOnce);
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(500, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(500, 3_500);
     }
     if builder.scenario.acl.len() == 2 && builder.rng.chance(3, 4) {
         // The undo may come while the reader locks its backlog, afterwards, or during a second absence.

@@ -32,8 +32,7 @@ fn make(seed: u64) -> Scenario {
         builder.connect(at_ms, stranger);
     }
     if builder.rng.chance(1, 3) {
-        let at_ms = builder.ms(2_200, 4_500);
-        builder.crash(at_ms);
+        builder.crash_between(2_200, 4_500);
     }
     builder.ends(5_000)
 }

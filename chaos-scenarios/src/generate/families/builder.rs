@@ -2,13 +2,13 @@
 
 use super::former_names;
 use crate::generate::generator::{LIVENESS_MS, cluster};
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
 use sim::scenario::{
     Action, Architecture, ClientSpec, FailoverPolicy, Fault, FaultKind, OpWeights, PhaseDurations,
-    PublishSpec, RandomRange, Scenario, StepId, Trigger, WillSpec, Workload,
+    PublishSpec, RandomRange, Scenario, StepId, Threshold, Trigger, WillSpec, Workload,
 };
 
 /// The only node of a single-node scenario.
@@ -51,14 +51,35 @@ impl ScenarioBuilder {
         let mut builder = ScenarioBuilder::in_cluster(name, seed);
         builder.nodes.truncate(3);
         builder.scenario.topology.nodes.truncate(3);
-        builder.scenario.architecture =
-            Architecture::Ownership { shards: *builder.rng.pick(shards), replicas: 3 };
+        builder.draw_shards(shards);
         builder
+    }
+
+    /// Gives the cluster one of these shard counts, with three replicas each. Returns the count.
+    pub(super) fn draw_shards(&mut self, counts: &[u16]) -> u16 {
+        let shards = *self.rng.pick(counts);
+        self.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+        shards
     }
 
     /// A random node.
     pub(super) fn any_node(&mut self) -> NodeId {
         if self.nodes.is_empty() { NODE } else { *self.rng.pick(&self.nodes) }
+    }
+
+    /// The nodes of the cluster in random order.
+    pub(super) fn shuffled_nodes(&mut self) -> Vec<NodeId> {
+        cluster::shuffled(&mut self.rng, &self.nodes)
+    }
+
+    /// One of the first eight shards. If the cluster lacks it, a fault of its leader hits the fallback node.
+    pub(super) fn any_shard(&mut self) -> ShardId {
+        ShardId(u16::try_from(self.rng.below(8)).expect("few shards"))
+    }
+
+    /// A random partition of the cluster.
+    pub(super) fn any_partition(&mut self) -> FaultKind {
+        cluster::split(&mut self.rng, &self.nodes)
     }
 
     /// Lets a client connect to `node` first. The client moves on to another node only when `node`
@@ -227,14 +248,27 @@ impl ScenarioBuilder {
         self.scenario.fault(from_ms, until_ms, kind);
     }
 
-    /// Crashes the node at about `at_ms`. Its process is killed or its power fails, either at that
-    /// moment or in the middle of a disk call.
-    pub(super) fn crash(&mut self, at_ms: u64) {
-        self.crash_of(NODE, at_ms);
+    /// Lowers a threshold of the broker for the whole run.
+    pub(super) fn lower(&mut self, threshold: Threshold, value: u32) {
+        self.fault(0, 0, FaultKind::LowThreshold { threshold, value });
     }
 
-    /// Like `crash`, for the given node.
-    pub(super) fn crash_of(&mut self, node: NodeId, at_ms: u64) {
+    /// Cuts the power of all nodes at about `at_ms`.
+    pub(super) fn blackout(&mut self, at_ms: u64) {
+        for (from_ms, until_ms, kind) in cluster::blackout(&mut self.rng, &self.nodes, at_ms) {
+            self.fault(from_ms, until_ms, kind);
+        }
+    }
+
+    /// Crashes a random node at a random time in this range.
+    pub(super) fn crash_between(&mut self, from_ms: u64, until_ms: u64) {
+        let (node, at_ms) = (self.any_node(), self.ms(from_ms, until_ms));
+        self.crash(node, at_ms);
+    }
+
+    /// Crashes `node` at about `at_ms`. Its process is killed or its power fails, either at that
+    /// moment or in the middle of a disk call.
+    pub(super) fn crash(&mut self, node: NodeId, at_ms: u64) {
         let until_ms = at_ms + self.ms(20, 800);
         let ops = u32::try_from(self.ms(1, 12)).expect("a small number");
         let kind = match self.rng.below(4) {

@@ -43,8 +43,7 @@ fn make(seed: u64) -> Scenario {
         builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
     }
     if builder.rng.chance(1, 3) {
-        let at_ms = builder.ms(500, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(500, 3_500);
     }
     if builder.rng.chance(1, 3) {
         let last = builder.scenario.acl.last().expect("lists were added above").clone();

@@ -33,8 +33,7 @@ fn make(seed: u64) -> Scenario {
         builder.spec(client).conduct.backoff.first_ms = builder.ms(10, 2_500);
     }
     if builder.rng.chance(1, 3) {
-        let at_ms = builder.ms(500, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(500, 3_500);
     }
     builder.ends(5_000)
 }

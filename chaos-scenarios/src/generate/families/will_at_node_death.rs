@@ -23,8 +23,7 @@ fn make(seed: u64) -> Scenario {
         }
     }
     for _ in 0..builder.ms(1, 3) {
-        let at_ms = builder.ms(300, 3_000);
-        builder.crash(at_ms);
+        builder.crash_between(300, 3_000);
     }
     builder.ends(4_500)
 }

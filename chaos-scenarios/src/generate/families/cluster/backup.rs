@@ -90,7 +90,7 @@ pub(super) fn add_fault(builder: &mut ScenarioBuilder, from_ms: u64) {
     match builder.rng.below(3) {
         choice if choice == 0 || nodes.is_empty() => {
             let node = builder.any_node();
-            builder.crash_of(node, from_ms);
+            builder.crash(node, from_ms);
         }
         1 => {
             let (kind, length_ms) = (outage(&mut builder.rng, &nodes), builder.ms(100, 4_000));

@@ -5,15 +5,12 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::GroupLimits;
 use broker_core::membership::ShardMap;
 use sim::history::{ClientIndex, QoS, Subscription};
-use sim::scenario::{
-    Action, Architecture, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, Scenario,
-};
+use sim::scenario::{Action, FailoverPolicy, FaultKind, OpWeights, PublishSpec, RandomRange, Scenario};
 
 pub(super) const SPAN: ScenarioFamily = ScenarioFamily::new(
     "push-window-overflow",
@@ -63,8 +60,7 @@ const FILTERS: [&str; 15] = [
 fn span(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("push-window-overflow", seed);
     // With 64 shards each shard has so few packet identifiers that they wrap around.
-    let shards = *builder.rng.pick(&[1, 1, 1, 2, 64]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let shards = builder.draw_shards(&[1, 1, 1, 2, 64]);
     let count = builder.rng.between(80, 110);
     let (shard, topics) = of_one_shard(shards, usize::try_from(count).expect("a small number"));
     let writer = builder.durable("writer");
@@ -154,9 +150,8 @@ fn behind(seed: u64) -> Scenario {
         builder.subscribe(50, subscriber, "t/#", QoS::ExactlyOnce);
     }
     builder.away(sleeper, 700, 11_500);
-    let nodes = builder.nodes.clone();
     let mut at_ms = builder.ms(800, 1_500);
-    for node in cluster::shuffled(&mut builder.rng, &nodes).into_iter().cycle() {
+    for node in builder.shuffled_nodes().into_iter().cycle() {
         let until_ms = at_ms + builder.ms(300, 2_500);
         if until_ms > 11_000 {
             break;
@@ -179,7 +174,7 @@ fn disturb_catch_up(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
     let (other, from_ms) = (builder.any_node(), back_ms + builder.ms(5, 400));
     match builder.rng.below(4) {
         0 if other != node => builder.fault(from_ms, from_ms + 1, FaultKind::PeerReset { a: node, b: other }),
-        1 => builder.crash_of(node, from_ms),
+        1 => builder.crash(node, from_ms),
         _ => {}
     }
 }
@@ -187,8 +182,7 @@ fn disturb_catch_up(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
 /// Exceeds the size of a leader's push to a gateway: 256 KiB, unless a single message is larger.
 fn large(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("large-messages", seed);
-    let shards = *builder.rng.pick(&[1, 2]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2]);
     for number in 0..2 {
         let sleeper = match builder.rng.chance(1, 2) {
             true => builder.durable_v5(&format!("sleeper{number}")),
@@ -229,8 +223,7 @@ fn large(seed: u64) -> Scenario {
 /// log. QoS 0 messages wait for the log too if they follow a retained publish.
 fn flood(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("leaderless-flood", seed);
-    let shards = *builder.rng.pick(&[1, 2]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let shards = builder.draw_shards(&[1, 2]);
     let (shard, topics) = of_one_shard(shards, 2);
     let subscriber = builder.durable("subscriber");
     let qos = builder.any_qos();
@@ -279,7 +272,7 @@ fn minute(seed: u64) -> Scenario {
         let weights = OpWeights { publish_qos0: 1, retain: 1, takeover: 1, drop: 1, ..RELIABLE };
         builder.work(client, (again_ms, again_ms + 4_000), (10, 200), weights, &topics);
     }
-    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    let shard = builder.any_shard();
     for (low, high) in [(500, 3_500), (again_ms - 1_000, again_ms + 3_000)] {
         let (otherwise, at_ms) = (builder.any_node(), builder.ms(low, high));
         let until_ms = at_ms + builder.ms(50, 3_000);
@@ -294,8 +287,7 @@ fn minute(seed: u64) -> Scenario {
 /// session that is being attached, and 16,384 for all such sessions together.
 fn crowd(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("mass-reconnect", seed);
-    let shards = *builder.rng.pick(&[1, 2]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2]);
     let home = builder.any_node();
     let crowd: Vec<ClientIndex> =
         (0..builder.ms(66, 80)).map(|number| builder.durable(&format!("c{number}"))).collect();

@@ -10,7 +10,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, PublishSpec, Scenario};
 
@@ -26,7 +25,7 @@ const END_MS: u64 = STOP_MS + 4_000;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[4]);
-    let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let nodes = builder.shuffled_nodes();
     let (old, new, gateway) = (nodes[0], nodes[1], nodes[2]);
     let subscriber = builder.clean("subscriber");
     builder.prefer_node(subscriber, new);

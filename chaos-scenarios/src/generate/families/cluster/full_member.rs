@@ -27,8 +27,7 @@ fn make(seed: u64) -> Scenario {
         builder.fault(from_ms, until_ms, FaultKind::DiskFull { node });
     }
     if builder.rng.chance(1, 2) {
-        let (node, at_ms) = (builder.any_node(), builder.ms(1_000, 11_000));
-        builder.crash_of(node, at_ms);
+        builder.crash_between(1_000, 11_000);
     }
     builder.ends(13_000)
 }

@@ -3,7 +3,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -15,7 +14,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[4, 8]);
-    let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let nodes = builder.shuffled_nodes();
     let (subscriber_node, home) = (nodes[0], nodes[1]);
     let subscriber = builder.clean("subscriber");
     builder.prefer_node(subscriber, subscriber_node);

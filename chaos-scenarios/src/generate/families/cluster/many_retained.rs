@@ -4,7 +4,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use sim::history::QoS;
-use sim::scenario::{Architecture, FaultKind, OpWeights, PublishSpec, Scenario, Threshold};
+use sim::scenario::{FaultKind, OpWeights, PublishSpec, Scenario, Threshold};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "many-retained",
@@ -14,8 +14,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("many-retained", seed);
-    let shards = *builder.rng.pick(&[1, 2]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2]);
     let writer = builder.durable("writer");
     for number in 0..builder.ms(70, 200) {
         let (at_ms, qos) = (builder.ms(50, 3_000), builder.any_qos());
@@ -42,11 +41,7 @@ fn make(seed: u64) -> Scenario {
     builder.first_connect(7_500, last);
     builder.subscribe(7_500, last, "#", QoS::ExactlyOnce);
     if builder.rng.chance(1, 2) {
-        builder.fault(
-            0,
-            0,
-            FaultKind::LowThreshold { threshold: Threshold::RetainedBatchMessages, value: 16 },
-        );
+        builder.lower(Threshold::RetainedBatchMessages, 16);
     }
     builder.ends(8_500)
 }

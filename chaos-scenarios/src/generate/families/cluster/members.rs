@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster::{self, members};
+use crate::generate::generator::cluster::members;
 use broker_core::ids::NodeId;
 use sim::history::QoS;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
@@ -54,7 +54,7 @@ pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
     "a wiped node rejoins under its old ID, votes twice in a term, and loses acknowledged data",
     |seed| {
         let (mut builder, at_ms) = served("wiped-node-rejoins", seed);
-        let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes.clone());
+        let nodes = builder.shuffled_nodes();
         let (up_to_date, wiped, absent) = (nodes[0], nodes[1], nodes[2]);
         // While `absent` is cut off, `up_to_date` and `wiped` store what is acknowledged. Then `wiped`
         // loses its disk, and `up_to_date` is cut off.
@@ -79,11 +79,11 @@ pub(super) const REPLICA_COUNT: ScenarioFamily = ScenarioFamily::new(
                 u8::try_from(builder.rng.between(1, builder.nodes.len() as u64)).expect("nodes are few");
             builder.fault(at_ms, at_ms, FaultKind::SetReplicas { replicas });
             let (node, after_ms) = (builder.any_node(), builder.ms(0, 3_000));
-            builder.crash_of(node, at_ms + after_ms);
+            builder.crash(node, at_ms + after_ms);
         }
         if builder.rng.chance(1, 2) {
             let (from_ms, lasts_ms) = (at_ms + builder.ms(0, 4_000), builder.ms(500, 4_000));
-            let kind = cluster::split(&mut builder.rng, &builder.nodes.clone());
+            let kind = builder.any_partition();
             builder.fault(from_ms, from_ms + lasts_ms, kind);
         }
         builder.ends(END_MS + 1_000)
@@ -105,7 +105,7 @@ pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
         builder.fault(500, 500, FaultKind::SetReplicas { replicas: 5 });
         // By then both shards and the meta group have grown from three replicas to five.
         let failed_ms = builder.ms(8_000, 9_000);
-        let failed = cluster::shuffled(&mut builder.rng, &builder.nodes.clone())[..2].to_vec();
+        let failed = builder.shuffled_nodes()[..2].to_vec();
         for &node in &failed {
             let at_ms = failed_ms + builder.ms(0, 500);
             builder.fault(at_ms, at_ms, FaultKind::PermanentFailure { node });
@@ -143,7 +143,7 @@ pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
                 0 => FaultKind::Kill { node },
                 1 => FaultKind::PowerLoss { node },
                 2 => FaultKind::Isolate { node },
-                _ => cluster::split(&mut builder.rng, &builder.nodes.clone()),
+                _ => builder.any_partition(),
             };
             builder.fault(from_ms, from_ms + lasts_ms, kind);
         }

@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
-use sim::scenario::{Architecture, FaultKind, Scenario};
+use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-during-retry",
@@ -15,8 +15,7 @@ const TOPICS: [&str; 2] = ["b/a", "b/b"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscribe-during-retry", seed);
-    let shards = *builder.rng.pick(&[1, 2, 4]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2, 4]);
     let subscriber_node = builder.any_node();
     let first_subscriber = builder.clean("hearer");
     builder.prefer_node(first_subscriber, subscriber_node);

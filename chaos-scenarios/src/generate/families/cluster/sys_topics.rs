@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
     for _ in 0..builder.ms(0, 3) {
         let (node, at_ms) = (builder.any_node(), builder.ms(500, 6_000));
         match builder.rng.below(3) {
-            0 => builder.crash_of(node, at_ms),
+            0 => builder.crash(node, at_ms),
             1 => builder.fault(at_ms, at_ms + 2_000, FaultKind::Isolate { node }),
             _ => builder.fault(at_ms, at_ms + 1_500, FaultKind::Pause { node }),
         }

@@ -2,8 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
-use broker_core::ids::ShardId;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, RandomRange, Scenario};
 
@@ -39,14 +37,14 @@ fn make(seed: u64) -> Scenario {
 /// A leader loses power and stays down. Other nodes lose power at about the same time, but restart soon and
 /// elect another leader. Returns the earliest time for the next round.
 fn power_loss_round(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
-    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    let shard = builder.any_shard();
     let otherwise = builder.any_node();
     let away_ms = builder.ms(1_500, 4_000);
     builder.fault(at_ms, at_ms + away_ms, FaultKind::CrashLeader { shard, otherwise, power: true });
     let nodes = builder.nodes.clone();
     let spread_ms = *builder.rng.pick(&[1, 15, 60]);
     let affected = builder.rng.between(1, nodes.len() as u64);
-    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let order = builder.shuffled_nodes();
     for node in order.into_iter().take(usize::try_from(affected).expect("few nodes")) {
         let from_ms = at_ms + builder.rng.below(spread_ms);
         let until_ms = from_ms + builder.ms(5, 300);

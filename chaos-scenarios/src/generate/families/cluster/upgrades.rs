@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generate::generator::cluster::{self, members, upgrades};
+use crate::generate::generator::cluster::{members, upgrades};
 use sim::history::QoS;
 use sim::scenario::{FailoverPolicy, OpWeights, Scenario};
 
@@ -39,22 +39,21 @@ fn make(seed: u64) -> Scenario {
         let qos = builder.reliable();
         builder.subscribe(50, member, "$share/g/t/+", qos);
     }
-    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let order = builder.shuffled_nodes();
     builder.scenario.phases.safety_ms = end_ms + 1_000;
     upgrades::roll(&mut builder.scenario, &mut builder.rng, &order, (from_ms, end_ms));
     match builder.rng.below(4) {
         0 | 1 => members::change(&mut builder.scenario, &mut builder.rng),
         2 => {
             let (at_ms, lasts_ms) = (builder.ms(500, end_ms), builder.ms(100, 4_000));
-            let kind = cluster::split(&mut builder.rng, &nodes);
+            let kind = builder.any_partition();
             builder.fault(at_ms, at_ms + lasts_ms, kind);
         }
         // Wait until each node leads its preferred shards again.
         _ => builder.scenario.phases.until_led = true,
     }
     if builder.rng.chance(1, 2) {
-        let (node, at_ms) = (builder.any_node(), builder.ms(500, end_ms));
-        builder.crash_of(node, at_ms);
+        builder.crash_between(500, end_ms);
     }
     builder.ends(end_ms + 1_000)
 }

@@ -26,8 +26,7 @@ fn make(seed: u64) -> Scenario {
         builder.fault(at_ms, at_ms, FaultKind::Reset { client: bridge });
     }
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(1_600, 4_500);
-        builder.crash(at_ms);
+        builder.crash_between(1_600, 4_500);
     }
     builder.ends(5_000)
 }

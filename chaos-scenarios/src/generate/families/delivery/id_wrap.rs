@@ -29,8 +29,7 @@ fn make(seed: u64) -> Scenario {
     builder.work(publisher, (10, 3_800), (0, 0), weights, &["t"]);
     builder.scenario.topology.latency_us = RandomRange { min: 50, max: 200 };
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(2_000, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(2_000, 3_500);
     }
     builder.ends(4_000)
 }

@@ -25,8 +25,7 @@ fn make(seed: u64) -> Scenario {
         builder.publish(200 + number * 10, publisher, "t", QoS::ExactlyOnce);
     }
     for _ in 0..builder.ms(0, 3) {
-        let at_ms = builder.ms(300, 2_500);
-        builder.crash(at_ms);
+        builder.crash_between(300, 2_500);
     }
     let at_ms = builder.ms(300, 2_500);
     builder.fault(at_ms, at_ms, FaultKind::Reset { client: subscriber });

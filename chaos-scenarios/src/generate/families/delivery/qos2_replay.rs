@@ -1,7 +1,7 @@
 //! A publisher loses its connection, or the broker its node, at every point of the QoS 2 handshake.
 
 use crate::generate::families::ScenarioFamily;
-use crate::generate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
+use crate::generate::families::builder::{EXACTLY_ONCE, NODE, ScenarioBuilder};
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -23,7 +23,7 @@ fn make(seed: u64) -> Scenario {
         let at_ms = builder.ms(250, 4_000);
         match builder.rng.below(5) {
             0 => builder.fault(at_ms, at_ms, FaultKind::Reset { client: subscriber }),
-            1 => builder.crash(at_ms),
+            1 => builder.crash(NODE, at_ms),
             _ => builder.fault(at_ms, at_ms, FaultKind::Reset { client: publisher }),
         }
     }

@@ -31,8 +31,7 @@ fn make(seed: u64) -> Scenario {
         workload.subscription_ids = ids;
     }
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(500, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(500, 3_500);
     }
     builder.ends(4_500)
 }

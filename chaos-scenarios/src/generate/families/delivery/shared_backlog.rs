@@ -41,8 +41,7 @@ fn make(seed: u64) -> Scenario {
         builder.connect(at_ms + 200, workers[0]);
     }
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(5_500, 9_500);
-        builder.crash(at_ms);
+        builder.crash_between(5_500, 9_500);
     }
     builder.ends(14_000)
 }

@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Subscription;
-use sim::scenario::{Action, FaultKind, OpWeights, Scenario, Threshold};
+use sim::scenario::{Action, OpWeights, Scenario, Threshold};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
@@ -33,15 +33,10 @@ fn make(seed: u64) -> Scenario {
         }
     }
     if builder.rng.chance(1, 3) {
-        let at_ms = builder.ms(500, 3_000);
-        builder.crash(at_ms);
+        builder.crash_between(500, 3_000);
     }
     if builder.rng.chance(1, 2) {
-        builder.fault(
-            0,
-            0,
-            FaultKind::LowThreshold { threshold: Threshold::RetainedBatchMessages, value: 1 },
-        );
+        builder.lower(Threshold::RetainedBatchMessages, 1);
     }
     builder.ends(4_000)
 }

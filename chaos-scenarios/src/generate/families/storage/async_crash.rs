@@ -19,8 +19,7 @@ fn make(seed: u64) -> Scenario {
     builder.durable_subscriber("subscriber", 20, "t/#", QoS::ExactlyOnce);
     builder.scenario.topology.nodes[0].durability = Durability::Async;
     for _ in 0..builder.ms(1, 3) {
-        let at_ms = builder.ms(300, 3_000);
-        builder.crash(at_ms);
+        builder.crash_between(300, 3_000);
     }
     builder.ends(3_500)
 }

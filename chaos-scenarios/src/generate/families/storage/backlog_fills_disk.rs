@@ -69,7 +69,7 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
     if builder.rng.chance(1, 3) {
         for &node in small {
             let at_ms = builder.ms(FILLED_MS, RETURN_MS);
-            builder.crash_of(node, at_ms);
+            builder.crash(node, at_ms);
         }
     }
     // Another program takes the space that was left for the snapshot.

@@ -29,8 +29,7 @@ fn make(seed: u64) -> Scenario {
     let until_ms = from_ms + builder.ms(500, 5_000);
     builder.fault(from_ms, until_ms, FaultKind::DiskFull { node: NODE });
     if builder.rng.chance(1, 3) {
-        let at_ms = builder.ms(from_ms, until_ms);
-        builder.crash(at_ms);
+        builder.crash_between(from_ms, until_ms);
     }
     builder.ends(10_000)
 }

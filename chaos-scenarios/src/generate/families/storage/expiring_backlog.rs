@@ -35,8 +35,7 @@ fn make(seed: u64) -> Scenario {
         }
     }
     if builder.rng.chance(1, 2) {
-        let at_ms = builder.ms(3_000, 6_000);
-        builder.crash(at_ms);
+        builder.crash_between(3_000, 6_000);
     }
     builder.ends(12_500)
 }

@@ -26,8 +26,7 @@ fn make(seed: u64) -> Scenario {
         builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 2_000);
     }
     for _ in 0..builder.ms(0, 2) {
-        let at_ms = builder.ms(500, 7_000);
-        builder.crash(at_ms);
+        builder.crash_between(500, 7_000);
     }
     if builder.rng.chance(1, 3) {
         let ppm = *builder.rng.pick(&[-200_000, 200_000]);

@@ -30,7 +30,7 @@ fn lagging(seed: u64) -> Scenario {
     let mut at_ms = back_ms;
     for node in builder.nodes.clone().into_iter().filter(|node| *node != late) {
         at_ms += builder.ms(300, 2_000);
-        builder.crash_of(node, at_ms);
+        builder.crash(node, at_ms);
     }
     with_backlog(builder)
 }
@@ -55,7 +55,7 @@ fn with_backlog(mut builder: ScenarioBuilder) -> Scenario {
         if builder.rng.chance(1, 3) {
             builder.fault(at_ms, at_ms + 1_500, FaultKind::DiskFull { node });
         } else {
-            builder.crash_of(node, at_ms);
+            builder.crash(node, at_ms);
         }
     }
     builder.ends(11_500)

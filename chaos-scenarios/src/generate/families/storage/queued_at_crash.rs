@@ -24,8 +24,7 @@ fn make(seed: u64) -> Scenario {
     }
     builder.work(publisher, (300, 3_500), (2, 40), RELIABLE, &["queue/a", "queue/b"]);
     for _ in 0..crashes {
-        let at_ms = builder.ms(1_000, 4_000);
-        builder.crash(at_ms);
+        builder.crash_between(1_000, 4_000);
     }
     builder.maybe_slow_disk();
     builder.ends(5_000)

@@ -27,8 +27,7 @@ fn make(seed: u64) -> Scenario {
     }
     builder.durable_subscriber("last", 4_300, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 4) {
-        let at_ms = builder.ms(300, 3_500);
-        builder.crash(at_ms);
+        builder.crash_between(300, 3_500);
     }
     builder.maybe_slow_disk();
     builder.ends(4_800)

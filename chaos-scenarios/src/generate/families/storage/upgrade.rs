@@ -40,12 +40,10 @@ fn make(seed: u64) -> Scenario {
     let (down_ms, orderly) = (builder.ms(10, 800), builder.rng.chance(1, 2));
     builder.fault(at_ms, at_ms + down_ms, upgrades::upgrade(NODE, orderly));
     if builder.rng.chance(1, 2) {
-        let before_ms = builder.ms(300, at_ms);
-        builder.crash(before_ms);
+        builder.crash_between(300, at_ms);
     }
     if builder.rng.chance(1, 2) {
-        let after_ms = builder.ms(at_ms, 4_500);
-        builder.crash(after_ms);
+        builder.crash_between(at_ms, 4_500);
     }
     // A client that connects last receives the retained messages.
     let last = builder.clean("last");

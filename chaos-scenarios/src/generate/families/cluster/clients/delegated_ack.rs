@@ -2,9 +2,8 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use broker_core::ids::{NodeId, ShardId};
-use sim::scenario::{Architecture, FaultKind, Scenario};
+use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "delegated-ack-failover",
@@ -16,8 +15,7 @@ const TOPICS: [&str; 3] = ["h/a", "h/b", "h/c"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("delegated-ack-failover", seed);
-    let shards = *builder.rng.pick(&[1, 2, 4]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2, 4]);
     let subscriber_node = builder.any_node();
     for number in 0..builder.ms(1, 3) {
         let subscriber = builder.clean(&format!("subscriber{number}"));
@@ -40,7 +38,7 @@ fn make(seed: u64) -> Scenario {
             1 => FaultKind::CrashLeader { shard, otherwise, power: builder.rng.chance(1, 2) },
             2 => FaultKind::Pause { node: subscriber_node },
             3 if other != subscriber_node => FaultKind::PeerReset { a: subscriber_node, b: other },
-            _ => cluster::split(&mut builder.rng, &builder.nodes),
+            _ => builder.any_partition(),
         };
         builder.fault(at_ms, until_ms, kind);
         // A subscriber at the new leader must receive the messages that the old leader still accepts.

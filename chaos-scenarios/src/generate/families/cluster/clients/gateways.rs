@@ -58,6 +58,6 @@ fn subscriber(seed: u64) -> Scenario {
 fn inject_fault(builder: &mut ScenarioBuilder, node: NodeId) {
     for _ in 0..builder.ms(1, 3) {
         let at_ms = builder.ms(500, 7_000);
-        builder.crash_of(node, at_ms);
+        builder.crash(node, at_ms);
     }
 }

@@ -24,8 +24,7 @@ fn make(seed: u64) -> Scenario {
         builder.away(subscriber, gone, back);
     }
     for _ in 0..builder.ms(1, 4) {
-        let (node, at_ms) = (builder.any_node(), builder.ms(1_500, 7_000));
-        builder.crash_of(node, at_ms);
+        builder.crash_between(1_500, 7_000);
     }
     builder.maybe_slow_disk();
     builder.ends(10_000)

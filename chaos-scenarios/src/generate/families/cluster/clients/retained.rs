@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use broker_core::ids::ShardId;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, OpWeights, Scenario};
 
@@ -28,7 +27,7 @@ fn make(seed: u64) -> Scenario {
     }
     builder.durable_subscriber("last", 7_500, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 3) {
-        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let shard = builder.any_shard();
         let (otherwise, at_ms) = (builder.any_node(), builder.ms(500, 5_500));
         let until_ms = at_ms + builder.ms(50, 3_000);
         let power = builder.rng.chance(1, 2);

@@ -33,12 +33,11 @@ fn make(seed: u64) -> Scenario {
             3 => {
                 builder.connect_to(from_ms, member, builder.nodes[0]);
             }
-            _ => builder.crash_of(node, from_ms),
+            _ => builder.crash(node, from_ms),
         }
     }
     if builder.rng.chance(1, 2) {
-        let (node, at_ms) = (builder.any_node(), builder.ms(800, 6_000));
-        builder.crash_of(node, at_ms);
+        builder.crash_between(800, 6_000);
     }
     builder.ends(8_000)
 }

@@ -4,7 +4,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use sim::history::{ClientIndex, Subscription};
-use sim::scenario::{Action, Architecture, FaultKind, OpWeights, Scenario};
+use sim::scenario::{Action, FaultKind, OpWeights, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribing-while-others-publish",
@@ -18,8 +18,7 @@ const FILTERS: [&str; 6] = ["s/a", "s/b", "s/c", "s/+", "s/#", "+/a"];
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscribing-while-others-publish", seed);
     // Few shards, because pending subscriptions wait for each other only within the same shard.
-    let shards = *builder.rng.pick(&[1, 1, 2, 4]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 1, 2, 4]);
     for node in builder.nodes.clone() {
         let publisher = builder.durable(&format!("publisher{node}"));
         builder.prefer_node(publisher, node);
@@ -68,6 +67,6 @@ fn inject_fault(builder: &mut ScenarioBuilder) {
         1 => builder.fault(at_ms, until_ms, FaultKind::IsolateLeader { shard, otherwise: node }),
         2 => builder.fault(at_ms, until_ms, FaultKind::Pause { node }),
         3 if node != other => builder.fault(at_ms, at_ms + 1, FaultKind::PeerReset { a: node, b: other }),
-        _ => builder.crash_of(node, at_ms),
+        _ => builder.crash(node, at_ms),
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, SETTLED_MS, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{CleanStart, FailoverPolicy, FaultKind, OpWeights, RandomRange, Scenario};
 
@@ -43,7 +42,7 @@ fn make(seed: u64) -> Scenario {
     }
     if builder.rng.chance(1, 3) {
         let at_ms = builder.ms(500, 5_000);
-        builder.crash_of(from, at_ms);
+        builder.crash(from, at_ms);
     }
     builder.ends(7_000)
 }
@@ -113,7 +112,7 @@ pub(in crate::generate::families::cluster) const BEHIND_A_WILL: ScenarioFamily =
 
 fn behind_a_will(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(BEHIND_A_WILL.name, seed, &[4, 8]);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     let (slow, here, there) = (order[0], order[1], order[2]);
     for to in [here, there] {
         let extra_ms = builder.ms(200, 500);

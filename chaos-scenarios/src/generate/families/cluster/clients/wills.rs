@@ -39,7 +39,7 @@ fn make(seed: u64) -> Scenario {
             let lasts_ms = builder.ms(500, 8_000);
             builder.fault(at_ms, at_ms + lasts_ms, FaultKind::PowerLoss { node: affected });
         }
-        _ => builder.crash_of(affected, at_ms),
+        _ => builder.crash(affected, at_ms),
     }
     // The run is long enough for gateway leases and will delays to expire before its end.
     builder.ends(35_000)

@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, OpWeights, Scenario};
 
@@ -23,10 +22,8 @@ fn make(seed: u64) -> Scenario {
     builder.away(sleeper, 600, 7_500);
     builder.durable_subscriber("five", 7_800, "#", QoS::ExactlyOnce);
     for _ in 0..builder.ms(1, 2) {
-        let (nodes, at_ms) = (builder.nodes.clone(), builder.ms(1_000, 6_000));
-        for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, at_ms) {
-            builder.fault(from_ms, until_ms, kind);
-        }
+        let at_ms = builder.ms(1_000, 6_000);
+        builder.blackout(at_ms);
         if builder.rng.chance(1, 3) {
             // One node also crashes during its recovery.
             let (node, ops) = (builder.any_node(), u32::try_from(builder.ms(1, 12)).expect("a small number"));

@@ -2,7 +2,7 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use sim::scenario::{Architecture, FaultKind, OpWeights, RandomRange, Scenario};
+use sim::scenario::{FaultKind, OpWeights, RandomRange, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribed-over-a-broken-link",
@@ -14,8 +14,7 @@ const TOPICS: [&str; 2] = ["l/a", "l/b"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscribed-over-a-broken-link", seed);
-    let shards = *builder.rng.pick(&[1, 2]);
-    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    builder.draw_shards(&[1, 2]);
     // Keeps more frames in flight when a link breaks.
     builder.scenario.topology.peers.latency_us = RandomRange { min: 1_000, max: 5_000 };
     let writer = builder.durable("writer");

@@ -3,7 +3,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -20,8 +19,7 @@ fn make(seed: u64) -> Scenario {
         builder.durable_subscriber(&format!("of {name}"), 50, "t/#", QoS::ExactlyOnce);
     }
     for _ in 0..builder.ms(1, 3) {
-        let nodes = builder.nodes.clone();
-        let order = cluster::shuffled(&mut builder.rng, &nodes);
+        let order = builder.shuffled_nodes();
         let count = builder.rng.between(1, order.len() as u64);
         let first_ms = builder.ms(800, 5_000);
         for node in order.into_iter().take(usize::try_from(count).expect("a small number")) {

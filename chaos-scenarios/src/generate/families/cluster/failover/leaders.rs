@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use broker_core::ids::ShardId;
 use sim::history::{ClientIndex, QoS};
 use sim::scenario::{FaultKind, OpWeights, Scenario};
 
@@ -42,7 +41,7 @@ fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientIndex> {
 fn killed(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("leader-killed", seed);
     traffic(&mut builder);
-    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    let shard = builder.any_shard();
     let (otherwise, power) = (builder.any_node(), builder.rng.chance(1, 2));
     let at_ms = builder.ms(2_000, 5_000);
     builder.fault(at_ms, at_ms + 5_000, FaultKind::CrashLeader { shard, otherwise, power });
@@ -53,7 +52,7 @@ fn uncommitted(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("leader-dies", seed);
     traffic(&mut builder);
     for _ in 0..builder.ms(1, 3) {
-        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let shard = builder.any_shard();
         let otherwise = builder.any_node();
         let (at_ms, alone_ms) = (builder.ms(1_000, 6_500), builder.ms(0, 300));
         // While the leader's frames are blocked, its proposals stay uncommitted.
@@ -71,7 +70,7 @@ fn isolated(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("owner-partitioned", seed);
     let clients = traffic(&mut builder);
     for _ in 0..builder.ms(1, 3) {
-        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let shard = builder.any_shard();
         let otherwise = builder.any_node();
         let at_ms = builder.ms(800, 5_000);
         let until_ms = at_ms + builder.ms(300, 6_000);

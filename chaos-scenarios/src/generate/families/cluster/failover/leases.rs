@@ -32,7 +32,7 @@ const TOPICS: [&str; 3] = ["t/a", "t/b", "t/c"];
 fn outage(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("lease-expiry", seed);
     let nodes = builder.nodes.clone();
-    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let order = builder.shuffled_nodes();
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
     let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
     let at_home = builder.rng.chance(2, 3);
@@ -64,10 +64,9 @@ enum OutageCause {
 
 fn sleep(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("long-pause", seed);
-    let nodes = builder.nodes.clone();
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
     let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
-    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let order = builder.shuffled_nodes();
     let affected = clients_of(&mut builder, order[0], end_ms);
     // These clients have long timeouts, so they are still connected when the node resumes.
     for client in &affected {
@@ -80,7 +79,7 @@ fn sleep(seed: u64) -> Scenario {
     if builder.rng.chance(1, 3) {
         // A node that may have become a leader meanwhile crashes shortly before the paused node resumes.
         let at_ms = from_ms + lasts_ms - builder.ms(0, 1_500);
-        builder.crash_of(order[1], at_ms);
+        builder.crash(order[1], at_ms);
     }
     builder.ends(end_ms)
 }
@@ -127,7 +126,7 @@ fn leave_for_others(
 
 fn within_the_lease(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster(WITHIN.name, seed);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     builder.fault(2_000, 12_000, FaultKind::Isolate { node: order[0] });
     // These clients only ping, and each PINGRESP proves that they are connected. They move to another node
     // one after the other.

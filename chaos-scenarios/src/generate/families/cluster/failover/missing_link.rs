@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -16,7 +15,7 @@ const END_MS: u64 = 24_000;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[2, 4, 8]);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     for &node in &order {
         let name = format!("sensor{node}");
         let sensor = if builder.rng.chance(1, 2) { builder.durable(&name) } else { builder.clean(&name) };

@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -23,13 +22,12 @@ fn make(seed: u64) -> Scenario {
         builder.subscribe(50, subscriber, "t/#", qos);
     }
     for _ in 0..builder.ms(1, 3) {
-        let nodes = builder.nodes.clone();
         let kind = match builder.rng.chance(1, 5) {
             true => {
-                let order = cluster::shuffled(&mut builder.rng, &nodes);
+                let order = builder.shuffled_nodes();
                 FaultKind::Flap { a: order[0], b: order[1], period_ms: builder.ms(50, 2_000) }
             }
-            false => cluster::split(&mut builder.rng, &nodes),
+            false => builder.any_partition(),
         };
         let at_ms = builder.ms(800, 6_000);
         let lasts_ms = *builder.rng.pick(&[300, 1_500, 4_000, 6_000]);

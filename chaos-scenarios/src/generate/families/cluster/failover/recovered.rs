@@ -3,7 +3,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -33,7 +32,7 @@ fn snapshot(seed: u64) -> Scenario {
     builder.subscribe(50, owner, "t/#", qos);
     builder.fault(600, 1_100, FaultKind::NoAck { client: owner });
     builder.away(owner, 1_000, 11_000);
-    all_lose_power(&mut builder, 4_000);
+    builder.blackout(4_000);
     let stranger = builder.durable("door");
     builder.spec(stranger).connect_at = None;
     builder.fault(0, 12_000, FaultKind::Stranger { client: stranger });
@@ -52,7 +51,7 @@ fn log(seed: u64) -> Scenario {
     builder.away(sleeper, 700, 16_000);
     // An isolated node keeps appending its own client's publishes.
     let mut at_ms = 1_000;
-    for (index, node) in cluster::shuffled(&mut builder.rng, &builder.nodes).into_iter().enumerate() {
+    for (index, node) in builder.shuffled_nodes().into_iter().enumerate() {
         let publisher = builder.durable(&format!("publisher{node}"));
         builder.prefer_node(publisher, node);
         builder.work(publisher, (200, 10_000), (30, 150), RELIABLE, &TOPICS);
@@ -62,12 +61,6 @@ fn log(seed: u64) -> Scenario {
             at_ms = until_ms + builder.ms(1_000, 2_000);
         }
     }
-    all_lose_power(&mut builder, 11_000);
+    builder.blackout(11_000);
     builder.ends(17_000)
-}
-
-fn all_lose_power(builder: &mut ScenarioBuilder, at_ms: u64) {
-    for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &builder.nodes, at_ms) {
-        builder.fault(from_ms, until_ms, kind);
-    }
 }

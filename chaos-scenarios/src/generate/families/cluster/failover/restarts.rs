@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -16,7 +15,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("rolling-restart", seed);
     let nodes = builder.nodes.clone();
-    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let order = builder.shuffled_nodes();
     let (each_ms, down_ms) = (builder.ms(1_500, 4_000), builder.ms(100, 1_500));
     let end_ms = 1_500 + each_ms * nodes.len() as u64;
     for name in ["one", "two"] {

@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -16,7 +15,7 @@ const TOPICS: [&str; 6] = ["t/a", "t/b", "t/c", "t/d", "t/e", "t/f"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[4, 8]);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     let (slow, lost) = (order[0], order[1]);
     builder.read_shard_time(&TOPICS, 200, 12_000);
     builder.durable_subscriber("subscriber", 50, "t/#", QoS::AtLeastOnce);

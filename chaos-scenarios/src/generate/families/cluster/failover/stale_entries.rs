@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, Scenario};
@@ -29,7 +28,7 @@ const READ_MS: u64 = 14_000;
 
 /// Writes entries until `until_ms`. Returns the follower, the publisher's node, and the third node.
 fn write_entries(builder: &mut ScenarioBuilder, until_ms: u64) -> [NodeId; 3] {
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     builder.read_shard_time(&TOPICS, 200, READ_MS);
     let subscriber = builder.durable_subscriber("subscriber", 50, "t/#", QoS::AtLeastOnce);
     let publisher = builder.durable("publisher");

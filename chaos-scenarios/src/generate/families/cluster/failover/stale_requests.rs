@@ -2,7 +2,6 @@
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generate::generator::cluster;
 use sim::history::QoS;
 use sim::scenario::{FaultKind, RandomRange, Scenario};
 
@@ -22,7 +21,7 @@ const TOPICS: [&str; 4] = ["t/a", "t/b", "t/c", "t/d"];
 
 fn publish(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(PUBLISH.name, seed, &[4, 8]);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     let (former, next) = (order[0], order[1]);
     let listener = builder.durable("listener");
     builder.prefer_node(listener, next);
@@ -43,7 +42,7 @@ fn publish(seed: u64) -> Scenario {
 
 fn release(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(RELEASE.name, seed, &[4, 8]);
-    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let order = builder.shuffled_nodes();
     let (home, stop, far) = (order[0], order[1], order[2]);
     builder.durable_subscriber("listener", 50, "t/#", QoS::ExactlyOnce);
     let extra_ms = builder.ms(600, 900);
