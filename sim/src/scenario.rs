@@ -400,6 +400,11 @@ impl Scenario {
 }
 
 impl AccessRule {
+    /// A rule that denies `action` on the topics of `filter`, to one client or to all.
+    pub fn deny(client: Option<ClientIndex>, action: AccessAction, filter: &str) -> Self {
+        AccessRule { client, allow: false, action, filter: filter.to_owned() }
+    }
+
     fn to_rule(&self) -> Option<auth::AclEntry> {
         let filter = broker_core::TopicFilter::parse(&self.filter.as_str().into()).ok()?;
         let action = match self.action {

@@ -2,9 +2,8 @@
 
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
-use broker_core::time::Instant;
 use sim::history::QoS;
-use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, OpWeights, Scenario};
+use sim::scenario::{AccessAction, AccessRule, FaultKind, OpWeights, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "access-list-replay",
@@ -29,15 +28,14 @@ fn make(seed: u64) -> Scenario {
     builder.will(publisher, "secret/will", QoS::AtLeastOnce, 0);
     builder.subscribe(20, reader, "#", QoS::ExactlyOnce);
     let lost_ms = builder.ms(500, 2_000);
-    let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };
-    let deny = |client, action| AccessRule { client, allow: false, action, filter: "secret/#".to_owned() };
-    builder.scenario.acl.push(list(0, Vec::new()));
-    builder.scenario.acl.push(list(
+    let deny = |client, action| AccessRule::deny(client, action, "secret/#");
+    builder.access_list(0, Vec::new());
+    builder.access_list(
         lost_ms,
         vec![deny(Some(reader), AccessAction::Subscribe), deny(Some(late), AccessAction::Subscribe)],
-    ));
+    );
     if builder.rng.chance(1, 2) {
-        builder.scenario.acl.push(list(lost_ms + 1_500, vec![deny(None, AccessAction::Publish)]));
+        builder.access_list(lost_ms + 1_500, vec![deny(None, AccessAction::Publish)]);
         let at_ms = lost_ms + 1_600;
         builder.fault(at_ms, at_ms, FaultKind::Reset { client: publisher });
     }
@@ -51,7 +49,7 @@ fn make(seed: u64) -> Scenario {
     if builder.scenario.acl.len() == 2 && builder.rng.chance(3, 4) {
         // The undo may come while the reader locks its backlog, afterwards, or during a second absence.
         let restored_ms = (back + builder.ms(0, 60) * builder.ms(0, 12)).min(4_300);
-        builder.scenario.acl.push(list(restored_ms, Vec::new()));
+        builder.access_list(restored_ms, Vec::new());
         if builder.rng.chance(1, 3) {
             let gone_again = builder.ms(back + 1, restored_ms + 1);
             builder.away(reader, gone_again, restored_ms + 100);

@@ -7,8 +7,8 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
 use sim::scenario::{
-    Action, Architecture, ClientSpec, FailoverPolicy, Fault, FaultKind, OpWeights, PhaseDurations,
-    PublishSpec, RandomRange, Scenario, StepId, Threshold, Trigger, WillSpec, Workload,
+    AccessList, AccessRule, Action, Architecture, ClientSpec, FailoverPolicy, Fault, FaultKind, OpWeights,
+    PhaseDurations, PublishSpec, RandomRange, Scenario, StepId, Threshold, Trigger, WillSpec, Workload,
 };
 
 /// The only node of a single-node scenario.
@@ -242,6 +242,11 @@ impl ScenarioBuilder {
                 self.subscribe(at_ms + 10, reader, topic, QoS::AtLeastOnce);
             }
         }
+    }
+
+    /// Replaces the access rules at `from_ms`. An action that no rule matches is allowed.
+    pub(super) fn access_list(&mut self, from_ms: u64, rules: Vec<AccessRule>) {
+        self.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
     }
 
     pub(super) fn fault(&mut self, from_ms: u64, until_ms: u64, kind: FaultKind) {

@@ -2,9 +2,8 @@
 
 use super::ScenarioFamily;
 use super::builder::{EXACTLY_ONCE, ScenarioBuilder};
-use broker_core::time::Instant;
 use sim::history::QoS;
-use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario};
+use sim::scenario::{AccessAction, AccessRule, FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "permission-restored",
@@ -18,16 +17,14 @@ fn make(seed: u64) -> Scenario {
     builder.durable_subscriber("subscriber", 20, "#", QoS::ExactlyOnce);
     builder.work(publisher, (200, 4_000), (1, 30), EXACTLY_ONCE, &["t", "u"]);
     builder.spec(publisher).conduct.inflight_max = 8;
-    let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };
-    builder.scenario.acl.push(list(0, Vec::new()));
+    builder.access_list(0, Vec::new());
     let mut at_ms = 300;
     while at_ms < 3_800 {
-        let deny =
-            AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: "t".to_owned() };
+        let deny = AccessRule::deny(None, AccessAction::Publish, "t");
         let lost_ms = at_ms + builder.ms(1, 40);
         let regained_ms = lost_ms + builder.ms(1, 80);
-        builder.scenario.acl.push(list(lost_ms, vec![deny]));
-        builder.scenario.acl.push(list(regained_ms, Vec::new()));
+        builder.access_list(lost_ms, vec![deny]);
+        builder.access_list(regained_ms, Vec::new());
         for _ in 0..3 {
             let breaks_ms = builder.ms(at_ms, regained_ms);
             builder.fault(breaks_ms, breaks_ms, FaultKind::Reset { client: publisher });

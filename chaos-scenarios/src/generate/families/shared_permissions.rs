@@ -3,8 +3,7 @@
 
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
-use broker_core::time::Instant;
-use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};
+use sim::scenario::{AccessAction, AccessRule, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-permissions",
@@ -33,31 +32,22 @@ fn make(seed: u64) -> Scenario {
         members.push(member);
     }
     for from_ms in [0, builder.ms(500, 1_500), builder.ms(1_600, 3_000)] {
-        let deny = |guest: &_| AccessRule {
-            client: Some(*guest),
-            allow: false,
-            action: AccessAction::Subscribe,
-            filter: (*builder.rng.pick(&TOPICS)).to_owned(),
+        let deny = |guest: &_| {
+            let topic = *builder.rng.pick(&TOPICS);
+            AccessRule::deny(Some(*guest), AccessAction::Subscribe, topic)
         };
         let rules = members[1..].iter().map(deny).collect();
-        builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
+        builder.access_list(from_ms, rules);
     }
     if builder.rng.chance(1, 3) {
         builder.crash_between(500, 3_500);
     }
     if builder.rng.chance(1, 3) {
-        let last = builder.scenario.acl.last().expect("lists were added above").clone();
-        let rule = AccessRule {
-            client: None,
-            allow: false,
-            action: AccessAction::Subscribe,
-            filter: "job/#".to_owned(),
-        };
+        let former = builder.scenario.acl.last().expect("lists were added above").rules.clone();
+        let rule = AccessRule::deny(None, AccessAction::Subscribe, "job/#");
         let (from_ms, until_ms) = (builder.ms(3_100, 3_500), builder.ms(3_600, 4_500));
-        builder.scenario.acl.extend([
-            AccessList { from: Instant::from_millis(from_ms), rules: vec![rule], otherwise: true },
-            AccessList { from: Instant::from_millis(until_ms), ..last },
-        ]);
+        builder.access_list(from_ms, vec![rule]);
+        builder.access_list(until_ms, former);
     }
     builder.ends(5_000)
 }

@@ -86,8 +86,7 @@ impl ScenarioTemplate for ScenarioDocument {
 
 fn visit_access_lists(fields: &mut TableVisitor<'_>, lists: &mut Vec<AccessList>, clients: ClientRef<'_>) {
     let blank_list = AccessList { from: Instant::ZERO, rules: Vec::new(), otherwise: true };
-    let blank_rule =
-        AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: String::new() };
+    let blank_rule = AccessRule::deny(None, AccessAction::Publish, "");
     fields.array("acl", (lists, &blank_list), LIST_MAX, |fields, list| {
         fields.optional("from", &mut list.from, Instant::ZERO, &NANOS);
         fields.optional("allow_by_default", &mut list.otherwise, true, &BoolCodec);

@@ -13,8 +13,8 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, QoS, Version};
 use sim::scenario::{
-    AccessAction, AccessList, AccessRule, Action, Architecture, BridgeCommand, BuggifyPoint, Direction,
-    FaultKind, NodeSpec, OpWeights, PublishSpec, RandomRange, Scenario, Trigger,
+    AccessAction, AccessRule, Action, Architecture, BridgeCommand, BuggifyPoint, Direction, FaultKind,
+    NodeSpec, OpWeights, PublishSpec, RandomRange, Scenario, Trigger,
 };
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
@@ -186,7 +186,7 @@ fn add_commands(builder: &mut ScenarioBuilder) {
 fn forbid(builder: &mut ScenarioBuilder, link: ClientIndex, filter: String) {
     let rule = AccessRule { client: Some(link), allow: false, action: AccessAction::Publish, filter };
     for (from_ms, rules) in [(0, vec![rule]), (builder.ms(2_000, WORK_MS), Vec::new())] {
-        builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
+        builder.access_list(from_ms, rules);
     }
 }
 

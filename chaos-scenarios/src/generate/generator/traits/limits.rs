@@ -122,8 +122,7 @@ pub(super) fn access_rules(builder: &mut SwarmBuilder<'_>) {
         lists.push(AccessList { from, rules: Vec::new(), otherwise: true });
     }
     for (list, action) in lists.iter_mut().zip([AccessAction::Publish, AccessAction::Subscribe].repeat(2)) {
-        list.rules
-            .insert(0, AccessRule { client: Some(client), allow: false, action, filter: topic.clone() });
+        list.rules.insert(0, AccessRule::deny(Some(client), action, &topic));
     }
     let qos = builder.any_qos();
     builder.subscribe(builder.base.min, client, &topic, qos);
