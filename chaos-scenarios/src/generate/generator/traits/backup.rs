@@ -42,7 +42,7 @@ fn add_open_exchanges(builder: &mut SwarmBuilder<'_>, at_ms: u64) {
     let publisher = builder.add_client("source", true);
     let weights = OpWeights { publish_qos1: 3, publish_qos2: 6, retain: 1, ..OpWeights::default() };
     let period = RandomRange { min: at_ms - 1_500, max: at_ms + 500 };
-    let workload = builder.work(publisher, period, RandomRange { min: 5, max: 100 }, weights);
+    let workload = builder.work(publisher, period, (5, 100), weights);
     workload.topics = ["log/a", "log/b", "log/c"].map(str::to_owned).to_vec();
     workload.payload_bytes = RandomRange { min: 0, max: 600 };
     (workload.expiry_percent, workload.expiry_s) = (30, RandomRange { min: 10, max: 300 });

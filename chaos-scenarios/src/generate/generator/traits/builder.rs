@@ -1,9 +1,11 @@
 //! The scenario under construction, with the helpers that traits share.
 
 use crate::generate::generator::cluster;
+use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
+use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, Disconnect, QoS, Subscription, Version};
 use sim::scenario::{
@@ -112,6 +114,12 @@ impl<'a> SwarmBuilder<'a> {
 
     pub(super) fn any_shard(&mut self) -> ShardId {
         ShardId(u16::try_from(self.rng.below(self.scenario.shards() as u64)).expect("shards are few"))
+    }
+
+    /// The shard of `topic`, if the whole topic is the shard key.
+    pub(super) fn shard_of(&self, topic: &str) -> ShardId {
+        let shards = u16::try_from(self.scenario.shards()).expect("shards are few");
+        ShardMap::new(shards).topic_shard(&TopicName::parse(topic.into()).expect("a topic has no wildcard"))
     }
 
     pub(super) fn any_topic(&mut self) -> String {
@@ -254,11 +262,11 @@ impl<'a> SwarmBuilder<'a> {
         &mut self,
         client: ClientIndex,
         period: RandomRange,
-        pause_ms: RandomRange,
+        pause_ms: (u64, u64),
         weights: OpWeights,
     ) -> &mut Workload {
         let slowdown = if self.is_dense { DENSE_SLOWDOWN } else { 1 };
-        let pause_ms = RandomRange { min: pause_ms.min * slowdown, max: pause_ms.max * slowdown };
+        let pause_ms = RandomRange { min: pause_ms.0 * slowdown, max: pause_ms.1 * slowdown };
         self.added_messages += 2 * (period.max - period.min) / (pause_ms.min + pause_ms.max).max(1);
         let workload = Workload {
             from: Instant::from_millis(period.min),
@@ -291,8 +299,7 @@ impl<'a> SwarmBuilder<'a> {
             ..OpWeights::default()
         };
         // QoS 0 needs no log entry, so it is cheaper to simulate.
-        let pause_ms =
-            if reliable > 1 { RandomRange { min: 2, max: 50 } } else { RandomRange { min: 1, max: 20 } };
+        let pause_ms = if reliable > 1 { (2, 50) } else { (1, 20) };
         for _ in 0..self.rng.between(1, 2) {
             let publisher = self.add_any_client("stream");
             self.work(publisher, period, pause_ms, weights);

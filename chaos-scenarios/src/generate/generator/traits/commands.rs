@@ -90,12 +90,7 @@ fn add_managed_client(builder: &mut SwarmBuilder<'_>) -> ClientIndex {
         builder.subscribe(back_ms, client, &filter, qos);
     }
     let weights = OpWeights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..OpWeights::default() };
-    builder.work(
-        client,
-        RandomRange { min: base.min, max: left_ms },
-        RandomRange { min: 20, max: 400 },
-        weights,
-    );
+    builder.work(client, RandomRange { min: base.min, max: left_ms }, (20, 400), weights);
     builder.leave(left_ms, client);
     builder.connect(back_ms, client);
     client

@@ -2,9 +2,7 @@
 
 use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster::{self, members};
-use broker_core::TopicName;
 use broker_core::ids::NodeId;
-use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
 use sim::history::QoS;
 use sim::scenario::{Action, Direction, Fault, FaultKind, OpWeights, PublishSpec, RandomRange, Trigger};
@@ -18,9 +16,7 @@ pub(super) fn unequal_links(builder: &mut SwarmBuilder<'_>) {
         return;
     }
     // The links of a busy shard's leader matter most.
-    let topic = TopicName::parse(builder.topics[0].as_str().into()).expect("a topic has no wildcard");
-    let shards = u16::try_from(builder.scenario.shards()).expect("shards are few");
-    let leader = builder.scenario.leaders()[&ShardMap::new(shards).topic_shard(&topic)];
+    let leader = builder.scenario.leaders()[&builder.shard_of(&builder.topics[0])];
     let (is_outgoing, extra_ms) = (builder.rng.chance(1, 5), builder.rng.between(30, 80));
     let mut peers = cluster::shuffled(&mut builder.rng, &builder.nodes);
     peers.retain(|peer| *peer != leader);
@@ -113,7 +109,7 @@ pub(super) fn small_disks(builder: &mut SwarmBuilder<'_>) {
     builder.leave(start_ms + 500, subscriber);
     let weights = OpWeights { publish_qos1: 1, publish_qos2: 1, ..OpWeights::default() };
     let period = RandomRange { min: start_ms + 600, max: start_ms + 3_600 };
-    let workload = builder.work(publisher, period, RandomRange { min: 10, max: 20 }, weights);
+    let workload = builder.work(publisher, period, (10, 20), weights);
     workload.topics = ["$backlog/a", "$backlog/b", "$backlog/c"].map(str::to_owned).to_vec();
     workload.payload_bytes = RandomRange::exactly(4_000);
     let at_ms = builder.rng.between(period.max, builder.end_ms());
@@ -269,7 +265,7 @@ pub(super) fn full_sockets(builder: &mut SwarmBuilder<'_>) {
     let from_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 1_500);
     let weights = OpWeights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 1, ..OpWeights::default() };
     let period = RandomRange { min: from_ms, max: from_ms + 1_000 };
-    let workload = builder.work(publisher, period, RandomRange { min: 10, max: 30 }, weights);
+    let workload = builder.work(publisher, period, (10, 30), weights);
     (workload.topics, workload.payload_bytes) =
         (vec!["$bulk/t".to_owned()], RandomRange { min: 2_000, max: 8_000 });
     let kind = builder.pick(&[
@@ -303,7 +299,7 @@ pub(super) fn restored_copy(builder: &mut SwarmBuilder<'_>) {
     builder.work(
         publisher,
         RandomRange { min: copied_ms, max: builder.end_ms() + 1_000 },
-        RandomRange { min: 20, max: 200 },
+        (20, 200),
         weights,
     );
     builder.extend_to(builder.end_ms() + 1_000);

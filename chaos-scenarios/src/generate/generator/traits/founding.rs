@@ -33,12 +33,7 @@ fn add_early_client(builder: &mut SwarmBuilder<'_>) {
     let client = builder.add_any_client("early");
     builder.spec(client).connect_at = Some(Instant::ZERO);
     let weights = OpWeights { publish_qos0: 1, publish_qos1: 2, publish_qos2: 2, ..OpWeights::default() };
-    builder.work(
-        client,
-        RandomRange { min: 0, max: cluster::START_MS },
-        RandomRange { min: 50, max: 300 },
-        weights,
-    );
+    builder.work(client, RandomRange { min: 0, max: cluster::START_MS }, (50, 300), weights);
 }
 
 /// Crashes some founders at one of their first disk operations, which store votes and the first entries.

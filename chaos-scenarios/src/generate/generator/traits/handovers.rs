@@ -7,9 +7,7 @@
 
 use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster;
-use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, QoS};
 use sim::scenario::{
@@ -111,12 +109,10 @@ fn slow_some_links(builder: &mut SwarmBuilder<'_>, round_ms: u64, leader: NodeId
 
 /// Up to three topics whose shards have different leaders.
 fn topics_of_different_leaders(builder: &mut SwarmBuilder<'_>) -> Vec<TopicWithLeader> {
-    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
     let (leaders, first) = (builder.scenario.leaders(), builder.rng.below(100));
     let mut topics: Vec<TopicWithLeader> = Vec::new();
     for name in (first..first + 20).map(|number| format!("$handover/{number}")) {
-        let parsed = TopicName::parse(name.as_str().into()).expect("a topic has no wildcard");
-        let shard = placement.topic_shard(&parsed);
+        let shard = builder.shard_of(&name);
         let leader = leaders[&shard];
         if topics.len() < 3 && topics.iter().all(|other| other.leader != leader) {
             topics.push(TopicWithLeader { name, shard, leader });
@@ -159,8 +155,7 @@ fn add_stream(builder: &mut SwarmBuilder<'_>, period: RandomRange, topic: &Topic
     };
     builder.spec(publisher).conduct.double_pubrel_percent = builder.pick(&[0, 50]);
     let period = RandomRange { min: period.min, max: period.max + INTERRUPTION_MS };
-    builder.work(publisher, period, RandomRange { min: 5, max: 40 }, weights).topics =
-        vec![topic.name.clone()];
+    builder.work(publisher, period, (5, 40), weights).topics = vec![topic.name.clone()];
 }
 
 /// Adds a durable subscriber that reconnects in each round, to the same node or to another one.

@@ -7,9 +7,7 @@
 
 use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster;
-use broker_core::TopicName;
 use broker_core::ids::NodeId;
-use broker_core::membership::ShardMap;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, QoS, Subscription, Version};
 use sim::scenario::{
@@ -81,9 +79,7 @@ fn cut_link(builder: &mut SwarmBuilder<'_>, length_ms: u64) -> LinkOutage {
     // The names have a random order, so that the first topic may have any position in a sorted set.
     let name = |position: u64| format!("{prefix}/{}", 10 * builder.rng.below(100) + position);
     let topics: Vec<String> = (0..4).map(name).collect();
-    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
-    let topic = TopicName::parse(topics[0].as_str().into()).expect("a topic has no wildcard");
-    let leader = builder.scenario.leaders()[&placement.topic_shard(&topic)];
+    let leader = builder.scenario.leaders()[&builder.shard_of(&topics[0])];
     let mut others = cluster::shuffled(&mut builder.rng, &builder.nodes);
     others.retain(|node| *node != leader);
     let gateway = others.remove(0);
@@ -121,7 +117,7 @@ fn add_steady_publisher(builder: &mut SwarmBuilder<'_>, outage: &LinkOutage) {
     let node = builder.pick(&outage.others);
     let client = add_client(builder, outage, "steady", node);
     let period = RandomRange { min: outage.period.min - 100, max: outage.period.max + 500 };
-    let pause_ms = RandomRange { min: 1, max: 2 * (period.max - period.min) / STEADY_MESSAGES };
+    let pause_ms = (1, 2 * (period.max - period.min) / STEADY_MESSAGES);
     let weights =
         OpWeights { publish_qos0: 1, publish_qos1: 2, publish_qos2: 1, retain: 1, ..OpWeights::default() };
     builder.work(client, period, pause_ms, weights).topics.clone_from(&outage.topics);

@@ -1,9 +1,7 @@
 //! Traits that lower the broker's sizes and thresholds, so that small workloads reach them.
 
 use super::builder::SwarmBuilder;
-use broker_core::TopicName;
 use broker_core::limits::Limits;
-use broker_core::membership::ShardMap;
 use sim::history::{ClientIndex, QoS, Subscription, Version};
 use sim::scenario::{Action, FaultKind, OpWeights, PublishSpec, RandomRange, Threshold};
 
@@ -54,16 +52,14 @@ fn fill_clean_queue(builder: &mut SwarmBuilder<'_>) {
 /// Subscribes to more retained messages than a lowered batch holds, while their topics get further messages.
 fn read_retained_in_batches(builder: &mut SwarmBuilder<'_>) {
     const TOPICS: u64 = 10;
-    let any_qos =
-        |builder: &mut SwarmBuilder<'_>| builder.pick(&[QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce]);
-    let (writer, qos) = (builder.add_client("states", false), any_qos(builder));
+    let (writer, qos) = (builder.add_client("states", false), builder.any_qos());
     let state = |number: u64| PublishSpec::new(&format!("states/x/{number}"), qos);
     for number in 0..TOPICS {
         builder.publish(builder.base.min + 10 * number, writer, state(number).retained());
     }
     let at_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 300);
     for (name, is_durable) in [("viewer", false), ("archive", !builder.is_clean_only)] {
-        let (reader, qos) = (builder.add_client(name, is_durable), any_qos(builder));
+        let (reader, qos) = (builder.add_client(name, is_durable), builder.any_qos());
         builder.subscribe(at_ms, reader, "states/x/+", qos);
     }
     for step in 0..6 {
@@ -164,9 +160,7 @@ pub(super) fn damage_behind_a_snapshot(builder: &mut SwarmBuilder<'_>) {
     if !has_segments || !has_spare_copy || !admits_clients || builder.has_small_disks() {
         return;
     }
-    let placement = ShardMap::new(u16::try_from(builder.scenario.shards()).expect("shards are few"));
-    let topic = TopicName::parse(BUSY_TOPIC.into()).expect("a topic has no wildcard");
-    let Some(leader) = builder.scenario.leaders().remove(&placement.topic_shard(&topic)) else { return };
+    let Some(leader) = builder.scenario.leaders().remove(&builder.shard_of(BUSY_TOPIC)) else { return };
     // A leader asks its peers in the order of their IDs, so it asks the lagging member first.
     let mut others = builder.nodes.clone();
     others.retain(|node| *node != leader);
@@ -231,7 +225,7 @@ fn add_producer(builder: &mut SwarmBuilder<'_>, period: RandomRange) {
     topics.extend(["queued/x/b", RARE_TOPIC].map(str::to_owned));
     let pause_ms = (period.max - period.min) / 50;
     let weights = OpWeights { publish_qos1: 3, publish_qos2: 1, ..OpWeights::default() };
-    let workload = builder.work(producer, period, RandomRange { min: 0, max: 2 * pause_ms }, weights);
+    let workload = builder.work(producer, period, (0, 2 * pause_ms), weights);
     (workload.topics, workload.expiry_percent) = (topics, expiry_percent);
     workload.expiry_s = RandomRange { min: 1, max: 3 };
 }

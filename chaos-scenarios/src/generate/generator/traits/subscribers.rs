@@ -52,7 +52,7 @@ pub(super) fn roaming_subscribers(builder: &mut SwarmBuilder<'_>) {
             }
         } else {
             let weights = OpWeights { takeover: 4, drop: 1, disconnect: 1, ping: 6, ..OpWeights::default() };
-            builder.work(client, period, RandomRange { min: 5, max: 150 }, weights);
+            builder.work(client, period, (5, 150), weights);
         }
     }
 }
@@ -105,7 +105,7 @@ pub(super) fn shared_group(builder: &mut SwarmBuilder<'_>) {
         filter = "jobs/+";
         let publisher = builder.add_any_client("producer");
         let weights = OpWeights { publish_qos1: 2, publish_qos2: 1, ..OpWeights::default() };
-        let workload = builder.work(publisher, period, RandomRange { min: 10, max: 150 }, weights);
+        let workload = builder.work(publisher, period, (10, 150), weights);
         workload.topics = vec!["jobs/a".to_owned(), "jobs/b".to_owned()];
     }
     let qos = builder.reliable_qos();
@@ -117,7 +117,7 @@ pub(super) fn shared_group(builder: &mut SwarmBuilder<'_>) {
         if number > 0 {
             let weights =
                 OpWeights { takeover: 2, drop: 1, disconnect: 1, forget: 1, ping: 5, ..OpWeights::default() };
-            builder.work(client, period, RandomRange { min: 50, max: 800 }, weights);
+            builder.work(client, period, (50, 800), weights);
         }
     }
 }

@@ -86,6 +86,6 @@ fn a_workload_without_pauses_counts_at_its_real_rate() {
     let mut scenario = scenario(0);
     let mut builder = SwarmBuilder::new(&mut scenario, 0, Rng::from_seed(0));
     let (before, client) = (builder.base_operations(), builder.add_client("flood", false));
-    builder.work(client, RandomRange { min: 0, max: 500 }, RandomRange::exactly(0), OpWeights::default());
+    builder.work(client, RandomRange { min: 0, max: 500 }, (0, 0), OpWeights::default());
     assert_eq!(builder.base_operations() - before, 5_000);
 }

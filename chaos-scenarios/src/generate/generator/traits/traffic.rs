@@ -98,7 +98,7 @@ pub(super) fn flood(builder: &mut SwarmBuilder<'_>) {
         (OpWeights { publish_qos0: 200, retain: 1, ..OpWeights::default() }, 500, 0),
     ]);
     let period = RandomRange { min: from_ms, max: from_ms + length_ms };
-    builder.work(publisher, period, RandomRange::exactly(pause_ms), weights).topics = vec![topic.to_owned()];
+    builder.work(publisher, period, (pause_ms, pause_ms), weights).topics = vec![topic.to_owned()];
 }
 
 /// Publishes messages that exceed a frame, a segment or a socket buffer.
@@ -178,8 +178,7 @@ pub(super) fn message_properties(builder: &mut SwarmBuilder<'_>) {
         drop: 1,
         ..OpWeights::default()
     };
-    builder.work(publisher, builder.base, RandomRange { min: 100, max: 600 }, weights).topics =
-        vec!["a/request".to_owned()];
+    builder.work(publisher, builder.base, (100, 600), weights).topics = vec!["a/request".to_owned()];
     for at_ms in [builder.base.min, builder.within(builder.base)] {
         let (subscriber, qos) = (builder.add_any_client("responder"), builder.any_qos());
         builder.spec(subscriber).version = Version::V5;
@@ -218,7 +217,7 @@ pub(super) fn unlogged_traffic(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..2 {
         let (publisher, node) = (builder.add_client("unlogged", false), builder.pick(&others));
         builder.pin(publisher, node);
-        builder.work(publisher, period, RandomRange { min: 0, max: 80 }, weights).topics = topics.to_vec();
+        builder.work(publisher, period, (0, 80), weights).topics = topics.to_vec();
     }
 }
 
