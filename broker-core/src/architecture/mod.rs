@@ -59,9 +59,7 @@ pub trait Architecture {
     }
 
     /// Returns the internals that the simulator checks.
-    fn inspect(&self) -> Option<&dyn inspect::NodeInspector> {
-        None
-    }
+    fn inspect(&self) -> &dyn inspect::NodeInspector;
 
     /// The backend that executes administrative commands.
     fn admin(&self) -> &dyn admin::AdminBackend;

@@ -40,12 +40,12 @@ impl MonitoringView for Node {
         topics(&self.routing.led_states(), self.gateway.clean_filters(), query)
     }
 
-    fn health(&self) -> Option<Health> {
+    fn health(&self) -> Health {
         let mut health = self.gateway.health(self.routing.health(self.id));
         let is_restoring = self.shard_states().into_iter().any(ShardState::is_restoring);
         health.closed =
             health.closed.or_else(|| self.gateway.admission.restore_refusal(is_restoring).map(str::to_owned));
-        Some(health)
+        health
     }
 
     fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
@@ -102,7 +102,7 @@ fn topics<'f>(
 impl Node {
     /// The internals of the node's architecture.
     #[doc(hidden)]
-    pub fn internals(&self) -> Option<&dyn NodeInspector> {
+    pub fn internals(&self) -> &dyn NodeInspector {
         self.routing.inspect()
     }
 
@@ -116,24 +116,24 @@ impl Node {
     /// See [`NodeInspector::outstanding_work`].
     #[doc(hidden)]
     pub fn outstanding_work(&self) -> Vec<String> {
-        self.internals().map(|internals| internals.outstanding_work(&self.gateway)).unwrap_or_default()
+        self.internals().outstanding_work(&self.gateway)
     }
 
     /// See [`NodeInspector::is_drained_towards`].
     #[doc(hidden)]
     pub fn is_drained_towards(&self, node: NodeId) -> bool {
-        self.internals().is_some_and(|internals| internals.is_drained_towards(node, &self.gateway))
+        self.internals().is_drained_towards(node, &self.gateway)
     }
 
     /// See [`NodeInspector::audit`].
     #[doc(hidden)]
     pub fn audit(&self) -> Result<(), String> {
-        self.internals().map_or(Ok(()), |internals| internals.audit(&self.gateway))
+        self.internals().audit(&self.gateway)
     }
 
     /// See [`NodeInspector::stream_view`].
     #[doc(hidden)]
     pub fn stream_view(&self, shard: ShardId) -> Option<StreamView> {
-        self.internals()?.stream_view(shard, &self.gateway)
+        self.internals().stream_view(shard, &self.gateway)
     }
 }

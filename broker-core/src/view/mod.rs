@@ -35,15 +35,10 @@ pub trait MonitoringView {
     /// Retained messages and subscriptions.
     fn topics(&self, query: &ListQuery) -> TopicsView;
     /// The health of the cluster as this node observes it. The cost does not depend on the number
-    /// of sessions. `None` if the implementation does not track health.
-    fn health(&self) -> Option<Health> {
-        None
-    }
+    /// of sessions.
+    fn health(&self) -> Health;
     /// The user who owns the session of `client`, if this node leads its `shard`.
-    fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
-        let _ = (shard, client);
-        None
-    }
+    fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString>;
 }
 
 /// A node's counters since its process started. Traffic received from other nodes is excluded.

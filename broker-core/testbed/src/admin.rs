@@ -28,7 +28,7 @@ pub struct BackupCallFaults {
 impl Testbed {
     /// The health that a node reports.
     pub fn health(&self, node: u32) -> Health {
-        self.node(node).view().and_then(|view| view.health()).expect("a node reports its health")
+        self.node(node).view().expect("a node has a monitoring view").health()
     }
 
     /// The leader of each shard, as `node` knows it.

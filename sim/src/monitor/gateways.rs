@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 /// Checks that each shard counts as many subscribers for a filter as the gateway of `node` has clean
 /// sessions with that filter.
 pub(super) fn check_subscriptions(cluster: &mut ClusterMonitor, node: NodeId, core: &Node) -> CheckResult {
-    let Some(internals) = core.internals() else { return Ok(()) };
+    let internals = core.internals();
     for (shard, history) in cluster.groups.iter_mut().filter(|(group, _)| **group != META) {
         let Some((requests, (gateway, filters))) =
             internals.answered_requests(*shard).zip(internals.gateway_at(*shard))

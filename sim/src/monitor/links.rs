@@ -90,7 +90,7 @@ pub(super) fn compare(
     (leader_node, leader): (NodeId, &Node),
     running: &[(NodeId, &Node)],
 ) -> CheckResult {
-    let Some(internals) = leader.internals() else { return Ok(()) };
+    let internals = leader.internals();
     for (shard, history) in cluster.groups.iter().filter(|(group, _)| **group != META) {
         // Skips a deposed leader, which lacks entries whose effects the gateway may have seen.
         let view = internals.leader_view(*shard, gateway_node);
@@ -114,7 +114,7 @@ pub(super) fn compare(
 fn is_current(cluster: &ClusterMonitor, running: &[(NodeId, &Node)], session: FencingToken) -> bool {
     let home = session.session_id.shard();
     let (last, mut is_current) = (cluster.groups.get(&home).map(|history| history.reference.last()), false);
-    for internals in running.iter().filter_map(|(_, core)| core.internals()) {
+    for internals in running.iter().map(|(_, core)| core.internals()) {
         internals.visit_replicas(&mut |replica| {
             if let (true, StateView::Shard(state)) = (replica.group == home, replica.state)
                 && Some(replica.applied) == last

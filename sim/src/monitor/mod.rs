@@ -296,7 +296,7 @@ impl StateMonitor {
         outputs: &[Output],
         durable: Lsn,
     ) -> CheckResult {
-        let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
+        let Some(internals) = core_of(broker).map(Node::internals) else { return Ok(()) };
         self.journals.entry(node).or_default().durable = durable;
         if let Some(cluster) = &mut self.cluster {
             cluster.on_synced(node, durable)?;
@@ -464,8 +464,6 @@ fn core_of(broker: &dyn Broker) -> Option<&Node> {
 
 fn replicas_of(core: &Node) -> Vec<ReplicaView<'_>> {
     let mut replicas = Vec::new();
-    if let Some(internals) = core.internals() {
-        internals.visit_replicas(&mut |replica| replicas.push(replica));
-    }
+    core.internals().visit_replicas(&mut |replica| replicas.push(replica));
     replicas
 }

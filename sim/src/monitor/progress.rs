@@ -158,8 +158,8 @@ impl OutstandingWork {
                 let leaders = replicas.iter().filter(|(_, replica)| {
                     replica.group == *group && replica.raft.is_some_and(|raft| raft.leader_term().is_some())
                 });
-                let leaders = leaders.filter_map(|(node, _)| nodes.get(node)?.internals());
-                let unverified: usize = leaders.map(|leader| leader.unverified_segments()).sum();
+                let leaders = leaders.filter_map(|(node, _)| nodes.get(node));
+                let unverified: usize = leaders.map(|leader| leader.internals().unverified_segments()).sum();
                 add(format!(
                     "{} does not complete its replica move; it is assigned to the nodes {wanted:?} and \
                      has {}, with {unverified} segment files to verify",
@@ -203,11 +203,11 @@ impl OutstandingWork {
         let shard = state.shard();
         let current = |gateway: GatewayId| {
             let node = *nodes.get(&gateway.node)?;
-            let (id, filters) = node.internals()?.gateway_at(shard)?;
+            let (id, filters) = node.internals().gateway_at(shard)?;
             (id == gateway).then_some((node, filters))
         };
         self.add_sessions(state, term, |gateway| current(gateway).map(|(node, _)| node));
-        for (id, internals) in nodes.iter().filter_map(|(id, node)| Some((id, node.internals()?))) {
+        for (id, internals) in nodes.iter().map(|(id, node)| (id, node.internals())) {
             for session in internals.fencing_tokens_at(shard) {
                 let record = state.session(session.session_id);
                 if record.is_none_or(|record| record.fencing_token() != session || record.gateway.is_none()) {

@@ -147,11 +147,8 @@ impl SimCpu {
     }
 
     fn count_entries(&mut self, broker: &dyn Broker) {
-        let Some(internals) = broker.inspect().and_then(|core| core.downcast_ref::<Node>()?.internals())
-        else {
-            return;
-        };
-        internals.visit_replicas(&mut |replica| {
+        let Some(core) = broker.inspect().and_then(|core| core.downcast_ref::<Node>()) else { return };
+        core.internals().visit_replicas(&mut |replica| {
             let before = self.applied.insert(replica.group, replica.applied.0);
             self.pending.entries +=
                 before.map_or(0, |before| replica.applied.0.saturating_sub(before)) as f64;

@@ -43,7 +43,7 @@ impl HealthSampler {
             return;
         }
         self.next_at = context.core_now() + HEALTH_SAMPLE_PERIOD;
-        let mut health = broker.view().and_then(MonitoringView::health);
+        let mut health = broker.view().map(MonitoringView::health);
         // Ignores the reported backlog, which changes with every message and would make each sample a new
         // history record.
         health.iter_mut().for_each(|health| health.backlog = None);

@@ -59,7 +59,7 @@ impl SegmentAudit {
         if !must_check && self.damaged.is_empty() {
             return;
         }
-        let health = broker.view().and_then(MonitoringView::health).unwrap_or_default();
+        let health = broker.view().map(MonitoringView::health).unwrap_or_default();
         let Some(files) = segment_files(broker) else { return };
         if must_check {
             self.damaged = files.expected().filter(|file| is_damaged(cx, *file)).collect();

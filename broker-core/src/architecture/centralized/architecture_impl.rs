@@ -49,8 +49,8 @@ impl Architecture for CentralizedNode {
         self
     }
 
-    fn inspect(&self) -> Option<&dyn NodeInspector> {
-        Some(self)
+    fn inspect(&self) -> &dyn NodeInspector {
+        self
     }
 
     fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {

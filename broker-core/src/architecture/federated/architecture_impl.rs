@@ -42,8 +42,8 @@ impl Architecture for FederatedNode {
         &mut self.local
     }
 
-    fn inspect(&self) -> Option<&dyn NodeInspector> {
-        Some(&self.local)
+    fn inspect(&self) -> &dyn NodeInspector {
+        &self.local
     }
 
     fn configure_routing(&mut self, options: RoutingOptions, gateway: &Gateway) {

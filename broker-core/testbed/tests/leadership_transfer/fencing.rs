@@ -65,7 +65,7 @@ fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
     bed.link(gateway, topic_leader);
     bed.advance(Duration::from_secs(5));
     let id = bed.node(gateway).stream_view(shard).expect("the node is a member").gateway;
-    let leader = bed.node(leaders(&bed)[&shard]).internals().expect("the node is a member");
+    let leader = bed.node(leaders(&bed)[&shard]).internals();
     let view = leader.leader_view(shard, NodeId(gateway)).expect("the node leads the shard");
     let clean_queue = view.state.clean_queue(id).expect("the gateway has subscribed");
     assert_eq!(

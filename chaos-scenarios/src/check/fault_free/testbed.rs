@@ -101,7 +101,7 @@ fn knows_all_leaders(testbed: &Testbed) -> bool {
 /// Whether every shard has committed the newest feature level, which the reference model describes.
 fn is_at_newest_level(testbed: &Testbed) -> bool {
     let mut is_raised = BTreeMap::new();
-    for internals in testbed.nodes().filter_map(|(_, node)| node.internals()) {
+    for internals in testbed.nodes().map(|(_, node)| node.internals()) {
         internals.visit_replicas(&mut |replica| {
             if let StateView::Shard(state) = replica.state {
                 *is_raised.entry(replica.group).or_insert(false) |= state.level() == FeatureLevel::NEWEST;

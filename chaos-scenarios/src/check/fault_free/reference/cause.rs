@@ -140,7 +140,7 @@ impl MismatchInspector {
     /// have an unanswered request.
     fn find_imbalance(&self, testbed: &Testbed) -> Option<String> {
         self.references.iter().filter(|_| !self.has_lost_lease).find_map(|((gateway, shard), references)| {
-            let internals = testbed.nodes().find(|(id, _)| *id == gateway.node.0)?.1.internals()?;
+            let internals = testbed.nodes().find(|(id, _)| *id == gateway.node.0)?.1.internals();
             internals.answered_requests(*shard)?;
             let (_, filters) = internals.gateway_at(*shard).filter(|(current, _)| current == gateway)?;
             references.iter().find_map(|(filter, references)| {
@@ -202,8 +202,8 @@ impl MismatchInspector {
 /// The wills in the most advanced replica of each shard, with their locations.
 fn stored_wills(testbed: &Testbed) -> Vec<(MessageKey, String)> {
     let mut newest: BTreeMap<ShardId, (LogIndex, &ShardState)> = BTreeMap::new();
-    for internals in testbed.nodes().filter_map(|(_, node)| node.internals()) {
-        internals.visit_replicas(&mut |replica| {
+    for (_, node) in testbed.nodes() {
+        node.internals().visit_replicas(&mut |replica| {
             if let StateView::Shard(state) = replica.state
                 && newest.get(&replica.group).is_none_or(|(applied, _)| *applied < replica.applied)
             {

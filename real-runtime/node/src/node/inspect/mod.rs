@@ -127,7 +127,7 @@ impl<S: Stream> Node<S> {
 
     /// The health of the cluster as this node observes it.
     pub fn health(&self) -> Health {
-        let mut health = self.broker.view().and_then(MonitoringView::health).unwrap_or_default();
+        let mut health = self.broker.view().map(MonitoringView::health).unwrap_or_default();
         health.problems.extend_from_slice(&self.inspect_state.host.problems);
         health
     }
