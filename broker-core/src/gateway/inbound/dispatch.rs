@@ -192,9 +192,8 @@ impl ClientHandle<'_> {
             return Err(ReasonCode::TopicFilterInvalid);
         }
         // If `wide_subscriptions` is set, a filter may match topics that the client may not read,
-        // because such messages are dropped at delivery. This excludes shared subscriptions: in a
-        // cluster below feature level 3, a message dropped for this client is not passed on to
-        // another member of the group.
+        // because such messages are dropped at delivery. A shared subscription always needs a rule
+        // that covers its whole filter, as `docs/reference/mosquitto-import.md` promises.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.connected().permissions.allows_filter(filter) {
             let cause = self.connected().permissions.explain_denied_filter(filter);

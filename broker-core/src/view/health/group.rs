@@ -16,8 +16,8 @@ pub enum GroupState {
     NoLeader,
     /// No majority of the voters is reachable.
     NoQuorum,
-    /// A majority of the voters is reachable, but the reporting node runs a version that does not
-    /// report leaders.
+    /// A majority of the voters is reachable, but the leader is not known, because the health was
+    /// derived [from the links](super::Health::from_links) alone.
     #[default]
     #[serde(other)]
     Unknown,

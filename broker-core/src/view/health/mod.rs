@@ -103,8 +103,8 @@ impl Health {
         health
     }
 
-    /// Derives the health from the peer links of `node` alone, for a node whose older software
-    /// version reports nothing else. Raft groups with a quorum are [`GroupState::Unknown`].
+    /// Derives the health from the peer links of `node` alone, for a node whose own report
+    /// is unavailable. Raft groups with a quorum are [`GroupState::Unknown`].
     pub fn from_links(node: NodeId, metadata: &ClusterMetadata, is_linked: impl Fn(NodeId) -> bool) -> Self {
         let peers = metadata.members().keys().map(|peer| (*peer, is_linked(*peer)));
         let health = Health::unreplicated(node, peers);
