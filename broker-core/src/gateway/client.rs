@@ -11,7 +11,6 @@ use super::inbound::order::{CloseCause, HELD_MAX};
 use super::intent::IntentQueue;
 use super::outbound::delivery_cursor::PacketIdRanges;
 use super::outbound::progress_schedule::ProgressSchedule;
-use super::stats::counters::TrafficCounters;
 use super::stats::packet_trace::PacketTracer;
 use super::stats::presence::PresenceTracker;
 use super::turn::LoopTurn;
@@ -23,7 +22,7 @@ use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Packet;
 use crate::event::{Event, IncidentKind};
-use crate::view::Direction;
+use crate::view::{Direction, NodeCounters};
 use bytestring::ByteString;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,7 +46,7 @@ impl ClientHandle<'_> {
     }
 
     /// Returns the counters for this kind of connection: client or peer node.
-    pub(super) fn traffic(&mut self) -> &mut TrafficCounters {
+    pub(super) fn traffic(&mut self) -> &mut NodeCounters {
         self.shared.turn.stats.traffic(self.conn.is_peer)
     }
 

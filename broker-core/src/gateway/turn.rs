@@ -118,7 +118,7 @@ impl LoopTurn {
 
     /// Emits an event, and counts it for a client or for another node.
     pub(super) fn count_event(&mut self, event: Event, is_peer: bool) {
-        self.stats.traffic(is_peer).record(&event);
+        self.stats.record(&event, is_peer);
         if let Some((activity, now_ms)) = self.recorder() {
             activity.devices.on_event(&event, now_ms);
         }

@@ -56,7 +56,7 @@ pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
 impl ClientHandle<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
     pub(crate) fn on_publish(&mut self, mut publish: Publish) -> Result<(), ConnRefusal> {
-        self.traffic().publishes_received += 1;
+        self.traffic().messages_received += 1;
         self.conn.counters.messages_received += 1;
         self.conn.note_qos(publish.qos);
         let (rates, now) = (self.shared.rates, self.shared.turn.now);

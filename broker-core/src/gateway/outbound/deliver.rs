@@ -445,7 +445,8 @@ impl ClientHandle<'_> {
         let client_id = self.conn.client_id().cloned();
         // The event does not tell whether the publisher was sent an acknowledgement.
         if reason == DropReason::PacketTooLarge && message.is_queueable() {
-            self.traffic().health.note_too_large(client_id.clone(), message.topic.as_str());
+            let health = self.shared.turn.stats.health_log(self.conn.is_peer);
+            health.note_too_large(client_id.clone(), message.topic.as_str());
         }
         self.event(drop_event(client_id, message, reason));
     }
@@ -538,7 +539,7 @@ impl ClientHandle<'_> {
         head.with_topic_encoding(encoding).encode(version, self.conn.send_buffer.packet());
         self.conn.send_buffer.payload(&message.payload);
         probe!(ProbeEvent::Written { conn: self.id, payload: message.payload.clone() });
-        self.traffic().publishes_sent += 1;
+        self.traffic().messages_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);
         self.shared.tracer.on_publish(self.conn, Direction::Out, message, options.qos, options.retain, id);

@@ -4,31 +4,53 @@ use super::latency_sampler::LatencySampler;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
-use crate::event::{DropReason, Event};
+use crate::event::Event;
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::{Health, HealthLog};
 use crate::view::{NodeCounters, NodeLatencies};
-use std::collections::BTreeMap;
 
 /// The traffic counters and latency histograms of a node.
 #[derive(Debug, Default)]
 pub(crate) struct GatewayStats {
-    clients: TrafficCounters,
+    clients: NodeCounters,
     /// Counters for the connections of peer nodes.
-    peers: TrafficCounters,
+    peers: NodeCounters,
+    health: HealthLog,
+    /// The events on the connections of peer nodes. Only their drops are reported.
+    peer_health: HealthLog,
     latency: NodeLatencies,
     sampler: LatencySampler,
 }
 
 impl GatewayStats {
     /// Returns the counters for peer nodes if `is_peer`, otherwise those for clients.
-    pub(crate) fn traffic(&mut self, is_peer: bool) -> &mut TrafficCounters {
+    pub(crate) fn traffic(&mut self, is_peer: bool) -> &mut NodeCounters {
         if is_peer { &mut self.peers } else { &mut self.clients }
     }
 
+    /// Returns the health log for peer nodes if `is_peer`, otherwise the node's own.
+    pub(crate) fn health_log(&mut self, is_peer: bool) -> &mut HealthLog {
+        if is_peer { &mut self.peer_health } else { &mut self.health }
+    }
+
+    /// Updates the counters and the health log for an event.
+    pub(crate) fn record(&mut self, event: &Event, is_peer: bool) {
+        self.health_log(is_peer).note(event);
+        let traffic = self.traffic(is_peer);
+        match event {
+            Event::Dropped { reason, .. } => *traffic.messages_dropped.entry(*reason).or_default() += 1,
+            Event::BacklogDropped { count, reason, .. } => {
+                *traffic.messages_dropped.entry(*reason).or_default() += count;
+            }
+            Event::Connected { .. } => traffic.connects += 1,
+            Event::Refused { code, .. } => *traffic.refused.entry(*code).or_default() += 1,
+            _ => {}
+        }
+    }
+
     /// Returns the counters for clients.
-    pub(super) fn clients(&self) -> &TrafficCounters {
+    pub(super) fn clients(&self) -> &NodeCounters {
         &self.clients
     }
 
@@ -38,7 +60,7 @@ impl GatewayStats {
 
     /// Returns the number of dropped messages, for clients and peer nodes together.
     pub(super) fn publishes_dropped(&self) -> u64 {
-        self.clients.publishes_dropped + self.peers.publishes_dropped
+        self.clients.messages_dropped.values().chain(self.peers.messages_dropped.values()).sum()
     }
 
     /// Offers a client's publish to the delivery latency sampler.
@@ -65,29 +87,18 @@ impl GatewayStats {
 
     /// Returns the counters since the process started.
     pub(crate) fn counters(&self) -> NodeCounters {
-        let traffic = &self.clients;
-        let mut messages_dropped = traffic.dropped.clone();
-        for (reason, count) in &self.peers.dropped {
-            *messages_dropped.entry(*reason).or_default() += count;
+        let mut counters = self.clients.clone();
+        for (reason, count) in &self.peers.messages_dropped {
+            *counters.messages_dropped.entry(*reason).or_default() += count;
         }
-        NodeCounters {
-            messages_received: traffic.publishes_received,
-            messages_sent: traffic.publishes_sent,
-            messages_dropped,
-            bytes_received: traffic.bytes_received,
-            bytes_sent: traffic.bytes_sent,
-            packets_received: traffic.packets_received,
-            packets_sent: traffic.packets_sent,
-            connects: traffic.connects,
-            refused: traffic.refused.clone(),
-        }
+        counters
     }
 
     /// Returns the health report `observed`, extended by the problems and message drops logged on
     /// this node.
     pub(super) fn health(&self, observed: Health) -> Health {
-        let mut health = observed.with_log(&self.clients.health);
-        health.add_drops(&self.peers.health);
+        let mut health = observed.with_log(&self.health);
+        health.add_drops(&self.peer_health);
         health.quota_refusals =
             self.clients.refused.get(&ReasonCode::QuotaExceeded.code()).copied().unwrap_or(0);
         health
@@ -95,47 +106,7 @@ impl GatewayStats {
 
     /// Clears the health problems recorded for the link to `peer`.
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
-        self.clients.health.on_peer_down(peer);
-    }
-}
-
-/// Counters since the process started.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct TrafficCounters {
-    pub(crate) bytes_received: u64,
-    pub(crate) bytes_sent: u64,
-    pub(crate) packets_received: u64,
-    pub(crate) packets_sent: u64,
-    pub(crate) publishes_received: u64,
-    pub(crate) publishes_sent: u64,
-    pub(crate) publishes_dropped: u64,
-    /// Dropped messages by reason.
-    pub(crate) dropped: BTreeMap<DropReason, u64>,
-    /// The number of accepted connections.
-    pub(crate) connects: u64,
-    /// The number of refused connections by reason code.
-    pub(crate) refused: BTreeMap<u8, u64>,
-    /// Events that concern the node's health.
-    pub(crate) health: HealthLog,
-}
-
-impl TrafficCounters {
-    /// Updates the counters for an event.
-    pub(crate) fn record(&mut self, event: &Event) {
-        self.health.note(event);
-        match event {
-            Event::Dropped { reason, .. } => {
-                self.publishes_dropped += 1;
-                *self.dropped.entry(*reason).or_default() += 1;
-            }
-            Event::BacklogDropped { count, reason, .. } => {
-                self.publishes_dropped += count;
-                *self.dropped.entry(*reason).or_default() += count;
-            }
-            Event::Connected { .. } => self.connects += 1,
-            Event::Refused { code, .. } => *self.refused.entry(*code).or_default() += 1,
-            _ => {}
-        }
+        self.health.on_peer_down(peer);
     }
 }
 
