@@ -20,6 +20,7 @@ pub mod window;
 
 use self::delivery_cursor::DeliveryCursor;
 use self::delivery_queues::{DeliveryOptions, LiveMessage};
+use self::fan_out::DeliveryRoute;
 use self::queue_cache::PushedItem;
 use crate::api::TimerKind;
 use crate::auth::Action;
@@ -29,7 +30,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::clean_subscriptions::{DeliveryPath, DeliveryRoute};
+use crate::gateway::clean_subscriptions::DeliveryPath;
 use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connected_client::ConnectedClient;
