@@ -187,7 +187,7 @@ impl ClientHandle<'_> {
 }
 
 /// The options and work queues that all connections share, which stay accessible while one is borrowed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SharedGatewayState {
     pub(super) id_ranges: PacketIdRanges,
     /// Whether clients may subscribe to filters that are wider than their read permissions.
@@ -220,30 +220,4 @@ pub(super) struct SharedGatewayState {
     pub(super) bridges_active_at: BTreeMap<u64, Instant>,
     /// The sessions whose next connection starts with one message at a time.
     pub(super) suspects: BTreeSet<SessionId>,
-}
-
-impl SharedGatewayState {
-    pub(super) fn new(id_ranges: PacketIdRanges) -> Self {
-        SharedGatewayState {
-            id_ranges,
-            wide_subscriptions: false,
-            refuses_control_characters: false,
-            rates: RateLimits::default(),
-            load_shedder: LoadShedder::default(),
-            turn: LoopTurn::new(),
-            archive: ArchiveOutbox::default(),
-            intents: IntentQueue::default(),
-            dirty: Vec::new(),
-            ready: Vec::new(),
-            progressed: Vec::new(),
-            progress_schedule: ProgressSchedule::default(),
-            barrier_deadlines: VecDeque::new(),
-            bridges_active_at: BTreeMap::new(),
-            suback_barrier_bytes: Rc::default(),
-            auth_requests: Vec::new(),
-            tracer: PacketTracer::default(),
-            presence: PresenceTracker::default(),
-            suspects: BTreeSet::new(),
-        }
-    }
 }

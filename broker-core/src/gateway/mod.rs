@@ -84,13 +84,12 @@ impl Gateway {
     pub(crate) fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
         Gateway {
             limits,
-            shared: SharedGatewayState::new(id_ranges),
+            shared: SharedGatewayState { id_ranges, ..SharedGatewayState::default() },
             conns: ConnectionTable::default(),
             admission: ConnectAdmission::new(rng),
             successors: QueuedReconnects::default(),
             fan_out: FanOut::default(),
             sys: SysPublisher::default(),
-
             restored: None,
         }
     }

@@ -17,7 +17,7 @@ const UNDETECTED_PAUSE_MAX: Duration = Duration::from_millis(1_500);
 
 /// The clock, timers, counters and output queue of a node. Replicas, leaders, links and the WAL code get this
 /// instead of the [`Gateway`](super::Gateway), so they cannot access client connections.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LoopTurn {
     pub(super) now: Instant,
     pub(super) wall: WallTime,
@@ -39,23 +39,6 @@ pub(crate) struct LoopTurn {
 }
 
 impl LoopTurn {
-    pub(crate) fn new() -> Self {
-        let (timers, stats) = (Timers::new(), GatewayStats::default());
-        LoopTurn {
-            now: Instant::ZERO,
-            wall: WallTime::default(),
-            resumed_at: None,
-            timers,
-            out: Vec::new(),
-            stats,
-            activity: None,
-            annotator: ArrivalTimeAnnotator::default(),
-            has_backlog: false,
-            has_new_waiter: false,
-            sync_delay: Duration::ZERO,
-        }
-    }
-
     /// The monotonic time.
     pub(crate) fn now(&self) -> Instant {
         self.now

@@ -13,7 +13,7 @@ use std::ops::Range;
 /// The division of a connection's packet identifiers into ranges: one for the queue that the
 /// gateway holds for a clean session, and one for the session's queue in each shard. Each queue can
 /// then derive identifiers from its own positions without collisions.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct PacketIdRanges {
     shards: u16,
 }

@@ -162,7 +162,7 @@ mod tests {
 
     /// The frames that `handler` sends.
     fn frames(state: &ShardState, handler: impl FnOnce(&mut LeaderContext<'_>)) -> Vec<OutgoingFrame> {
-        let (turn, leaders, mut out) = (&mut LoopTurn::new(), &LeaderTable::new(1), Vec::new());
+        let (turn, leaders, mut out) = (&mut LoopTurn::default(), &LeaderTable::new(1), Vec::new());
         let mut node = NodeContext { turn, leaders, linked: &[HOLDER, REQUESTER], out: &mut out };
         handler(&mut node.for_leader(state, WallTime::default()));
         out
