@@ -21,12 +21,11 @@ pub(crate) struct AuthState {
     pub(crate) refused_as: Option<Box<ClientName>>,
 }
 
-/// An enhanced authentication exchange in progress.
-#[derive(Debug)]
-struct AuthExchange {
-    method: ByteString,
-    /// True while waiting for the client's next AUTH, false while waiting for the driver.
-    awaits_client: bool,
+/// The party for which an enhanced authentication exchange waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AuthExchange {
+    AwaitingClient,
+    AwaitingDriver,
 }
 
 impl StaticEmpty for AuthState {
@@ -50,13 +49,12 @@ impl AuthState {
 
     /// Whether an exchange is waiting for the client's next AUTH.
     pub(crate) fn awaits_client(&self) -> bool {
-        self.exchange.as_ref().is_some_and(|exchange| exchange.awaits_client)
+        self.exchange == Some(AuthExchange::AwaitingClient)
     }
 
     /// Returns the method of the exchange, if it is waiting for the driver to verify a step.
     pub(super) fn method_awaiting_driver(&self) -> Option<ByteString> {
-        let exchange = self.exchange.as_ref().filter(|exchange| !exchange.awaits_client)?;
-        Some(exchange.method.clone())
+        self.method.clone().filter(|_| self.exchange == Some(AuthExchange::AwaitingDriver))
     }
 
     /// Checks that an AUTH from the client has the method of CONNECT and is expected now. Returns
@@ -67,8 +65,7 @@ impl AuthState {
         method: Option<ByteString>,
     ) -> Result<ByteString, ConnRefusal> {
         let violation = |why| ConnRefusal::new(ReasonCode::ProtocolError, why);
-        let expected = self.exchange.as_ref().map(|exchange| &exchange.method).or(self.method.as_ref());
-        let Some(method) = method.filter(|method| expected == Some(method)) else {
+        let Some(method) = method.filter(|method| self.method.as_ref() == Some(method)) else {
             return Err(violation("the authentication method in AUTH does not match the method in CONNECT"));
         };
         let is_expected = match reason {
@@ -86,14 +83,12 @@ impl AuthState {
     /// Records that a step of the client was passed to the driver.
     pub(crate) fn on_step_requested(&mut self, method: &ByteString) {
         self.method = Some(method.clone());
-        self.exchange = Some(AuthExchange { method: method.clone(), awaits_client: false });
+        self.exchange = Some(AuthExchange::AwaitingDriver);
     }
 
     /// Records that the driver has challenged the client to send another step.
     pub(super) fn on_challenge(&mut self) {
-        if let Some(exchange) = &mut self.exchange {
-            exchange.awaits_client = true;
-        }
+        self.exchange = Some(AuthExchange::AwaitingClient);
     }
 
     /// Ends the exchange, because the client is authenticated.
