@@ -496,13 +496,11 @@ pub trait Broker {
 
     /// Whether [`Input::Persisted`] alone could produce output. If not, the driver may save a wake-up, and
     /// report the pending writes with the next input or deadline. Valid after [`Broker::drain`].
-    #[doc(hidden)]
     fn needs_sync_wakeup(&self) -> bool {
         true
     }
 
     /// Asks for a snapshot of the current state, with which the driver replaces damaged files of the log.
-    #[doc(hidden)]
     fn request_snapshot(&mut self) {}
 
     /// The request and completion queues through which the driver reads and writes message segments, the

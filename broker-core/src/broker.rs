@@ -280,14 +280,12 @@ impl Node {
 
     /// Sets whether a publish or a will is refused if its topic or a property contains a control character or
     /// a Unicode noncharacter (off by default).
-    #[doc(hidden)]
     pub fn refuse_control_characters(&mut self, is_enabled: bool) {
         self.gateway.refuse_control_characters(is_enabled);
     }
 
     /// Tells a cluster's member for how long the driver lets a write wait that is not urgent. By default, the
     /// member requests the sync itself after 0.6 s.
-    #[doc(hidden)]
     pub fn set_sync_delay(&mut self, delay: Duration) {
         self.gateway.turn().sync_delay = delay;
     }

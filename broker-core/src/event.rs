@@ -284,7 +284,6 @@ pub enum Event {
         key: String,
     },
     /// A bridge is connected to its remote broker, and all its subscriptions are granted.
-    #[non_exhaustive]
     BridgeConnected {
         /// The name of the bridge.
         bridge: String,
@@ -292,7 +291,6 @@ pub enum Event {
         address: String,
     },
     /// A bridge has lost its connection, cannot connect, or is refused a request. It retries by itself.
-    #[non_exhaustive]
     BridgeFailed {
         /// The name of the bridge.
         bridge: String,
@@ -302,7 +300,6 @@ pub enum Event {
         reason: String,
     },
     /// A bridge has dropped or dead-lettered messages that it cannot forward.
-    #[non_exhaustive]
     BridgeDropped {
         /// The name of the bridge.
         bridge: String,

@@ -52,7 +52,7 @@ pub mod bridge {
     pub use crate::bridge::config::{BridgeConfig, BridgeProtocol, RULES_MAX, Rule};
     pub use crate::bridge::members::MemberReport;
     pub use crate::bridge::port::{ConfiguredBridge, SocketCommand, SocketEvent, SocketId};
-    pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
+    pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
     pub use crate::broker::bridges::{BridgeHandle, statuses};
     pub use crate::message::dead_letters::DeadLetter;
 }

@@ -23,7 +23,7 @@ use super::remote::{ReceivedPacket, RemoteConnection, describe, quote, sets_brid
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
 use super::stage::{BridgeStage, Failure, OwnershipVerification, RelayState};
-use super::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
+use super::status::{BridgeCounters, BridgeState, BridgeStatus};
 use super::warnings::BridgeWarnings;
 use crate::admin::AdminError;
 use crate::api::Output;
@@ -500,7 +500,8 @@ impl BridgeRunner {
             }
             self.counters.connects += 1;
             self.subscribed_at = Some(self.backoff.address(&self.config));
-            cx.dirty_gateway().record(connection_event(self.config.name.clone(), self.address(), None));
+            let (bridge, address) = (self.config.name.clone(), self.address());
+            cx.dirty_gateway().record(Event::BridgeConnected { bridge, address });
         }
         Ok(())
     }
@@ -555,6 +556,7 @@ impl BridgeRunner {
 
     fn report(&mut self, reason: String, cx: &mut BridgeContext<'_>) {
         self.error = Some(reason.clone());
-        cx.dirty_gateway().record(connection_event(self.config.name.clone(), self.address(), Some(reason)));
+        let (bridge, address) = (self.config.name.clone(), self.address());
+        cx.dirty_gateway().record(Event::BridgeFailed { bridge, address, reason });
     }
 }

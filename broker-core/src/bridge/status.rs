@@ -1,6 +1,5 @@
 //! The state of a bridge as one node reports it.
 
-use crate::event::Event;
 use serde::{Deserialize, Serialize};
 
 /// A bridge's state on one node. Its state in the cluster is the greatest variant that any member reports.
@@ -59,12 +58,4 @@ pub struct BridgeStatus {
     /// text sent by the remote broker.
     #[serde(default)]
     pub warnings: Vec<String>,
-}
-
-/// The event of a bridge that has connected to `address`, or that has failed with `error`.
-pub fn connection_event(bridge: String, address: String, error: Option<String>) -> Event {
-    match error {
-        None => Event::BridgeConnected { bridge, address },
-        Some(reason) => Event::BridgeFailed { bridge, address, reason },
-    }
 }

@@ -40,7 +40,6 @@ impl<'n> BridgeHandle<'n> {
     /// Replaces all bridges in the next [`Broker::drain`]. A bridge with its former name and key is
     /// undisturbed. With a new key it reconnects, and keeps its queue and counters. A bridge that `entries`
     /// lack stops, and its session remains.
-    #[doc(hidden)]
     pub fn reconfigure(&mut self, entries: Vec<ConfiguredBridge>) {
         self.0.bridges.reconfigure(entries);
     }

@@ -109,7 +109,6 @@ pub enum ClientIntent {
         detach: DetachOp,
     },
     /// Reports the read permissions of a session that may belong to shared subscriptions.
-    #[non_exhaustive]
     ReadRules {
         /// The connection.
         conn: ConnId,
@@ -121,7 +120,6 @@ pub enum ClientIntent {
         is_joining: bool,
     },
     /// Removes the record of a restored session's open QoS 2 exchanges from its shard.
-    #[non_exhaustive]
     ForgetExchanges {
         /// The session.
         session: FencingToken,
@@ -130,7 +128,6 @@ pub enum ClientIntent {
         releases_too: bool,
     },
     /// Reports the start or the end of a connection to a shard. Nothing waits for the entry.
-    #[non_exhaustive]
     Report {
         /// The shard.
         shard: ShardId,
@@ -138,7 +135,6 @@ pub enum ClientIntent {
         op: Box<ConnectionOp>,
     },
     /// Asks for the next batch of a subscription's retained messages, or gives them up.
-    #[non_exhaustive]
     Retained {
         /// The subscriber's connection.
         conn: ConnId,

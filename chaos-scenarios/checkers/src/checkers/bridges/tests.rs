@@ -4,8 +4,8 @@ use crate::checkers::delivery::NO_ACKNOWLEDGED_LOSS;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::checkers::order::PUBLISH_ORDER;
 use broker_core::FeatureLevel;
+use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use broker_core::internal::bridge::connection_event;
 use sim::history::{BridgeEvent, ClientIndex, DeadLetterAction, EventKind, MessageId, Packet, Publish};
 use sim::scenario::{BridgeCommand, FaultKind};
 
@@ -32,7 +32,7 @@ fn sites() -> (HistoryBuilder, ClientIndex, ClientIndex) {
 }
 
 fn connects(builder: &mut HistoryBuilder) {
-    let event = connection_event("site2".to_owned(), String::new(), None);
+    let event = Event::BridgeConnected { bridge: "site2".to_owned(), address: String::new() };
     builder.emits(event);
 }
 
@@ -168,7 +168,8 @@ fn the_state_topics_follow_the_connection() {
         [(true, ["1", "1"]), (false, ["1", "1"]), (true, ["0", "1"]), (true, ["1", "0"])]
     {
         let (mut builder, local, _) = sites();
-        let event = connection_event("site2".to_owned(), String::new(), Some(String::new()));
+        let event =
+            Event::BridgeFailed { bridge: "site2".to_owned(), address: String::new(), reason: String::new() };
         builder.emits(event);
         if is_reported {
             let state = Publish { topic: STATES[0].into(), payload: "0".into(), ..Publish::default() };
