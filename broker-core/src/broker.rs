@@ -32,12 +32,14 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::bridge::Bridges;
+use crate::codec::QoS;
 use crate::event::Event;
 use crate::gateway::annotator::MessageOptions;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::{Gateway, PacketIdRanges};
 use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
 use crate::membership::ClusterMetadata;
+use crate::message::Message;
 use crate::replication::local;
 use crate::shard::{QueueLimits, ShardState, SideEffect, SnapshotError};
 use crate::topic::{TopicFilter, TopicName};
@@ -269,7 +271,7 @@ impl Node {
     /// Restricts each user to its own client identifiers. Call this before the first client
     /// connects. By default any user may use any identifier.
     pub fn bind_client_ids(&mut self, client_ids: ClientIdPolicy) {
-        self.gateway.bind_client_ids(client_ids);
+        self.gateway.admission.set_client_ids(client_ids);
     }
 
     /// Sets whether clients may subscribe to filters that are wider than their read permissions
@@ -518,8 +520,8 @@ impl Broker for Node {
 
     fn announce(&mut self, now: Instant, topic: &str, text: String) {
         self.advance_to(now);
-        let topic = TopicName::of_parsed(ByteString::from(topic));
-        self.routing.report(vec![self.gateway.announcement(&topic, text)], &self.gateway);
+        let message = Message::new(TopicName::of_parsed(topic.into()), text.into(), QoS::AtLeastOnce);
+        self.routing.report(vec![message], &self.gateway);
         self.settle();
     }
 

@@ -13,6 +13,7 @@ use crate::codec::packet::{Ack, ConnAck, Publish};
 use crate::codec::{Packet, PublishHead, QoS, ReasonCode, Version};
 use crate::ids::PacketId;
 use crate::message::origin_time;
+use crate::topic::characters::is_disallowed;
 use std::collections::VecDeque;
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -276,11 +277,6 @@ fn dead_letter(
 
 /// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]
 fn has_disallowed_characters(publish: &Publish, version: Version) -> bool {
-    let is_disallowed = |character: char| {
-        character.is_control()
-            || matches!(u32::from(character), 0xFDD0..=0xFDEF)
-            || u32::from(character) & 0xFFFE == 0xFFFE
-    };
     let properties = &publish.properties;
     let user = properties.user.iter().flat_map(|(name, value)| [name, value]);
     let texts = user.chain(properties.response_topic()).chain(properties.content_type());

@@ -6,7 +6,7 @@ use super::stats::client_list::list_clients;
 use super::stats::counters::LedShardTotals;
 use super::turn::LoopTurn;
 use crate::api::{Output, TimerKind};
-use crate::auth::{AuthRequest, ClientIdPolicy};
+use crate::auth::AuthRequest;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant, WallTime};
@@ -103,11 +103,6 @@ impl Gateway {
 
     pub(crate) fn limits(&self) -> &Limits {
         &self.limits
-    }
-
-    /// Sets the policy that restricts which client identifiers each user may connect with.
-    pub(crate) fn bind_client_ids(&mut self, client_ids: ClientIdPolicy) {
-        self.admission.set_client_ids(client_ids);
     }
 
     /// Takes the authentication steps that clients have sent since the last call.

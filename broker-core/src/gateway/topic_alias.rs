@@ -96,13 +96,9 @@ impl OutgoingAliases {
     }
 }
 
-/// Applies a topic alias decision to a PUBLISH header.
-pub(crate) trait ApplyTopicAlias {
-    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self;
-}
-
-impl ApplyTopicAlias for PublishHead<'_> {
-    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self {
+impl PublishHead<'_> {
+    /// Applies a topic alias decision to a PUBLISH header.
+    pub(crate) fn with_topic_encoding(self, encoding: TopicEncoding) -> Self {
         match encoding {
             TopicEncoding::Plain => self,
             TopicEncoding::Introduce(alias) => PublishHead { topic_alias: Some(alias), ..self },

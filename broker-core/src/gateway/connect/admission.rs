@@ -216,7 +216,8 @@ impl ConnectAdmission {
         ByteString::from(format!("{prefix}q-{:016x}", self.rng.next_u64()))
     }
 
-    pub(in crate::gateway) fn set_client_ids(&mut self, client_ids: ClientIdPolicy) {
+    /// Sets the policy that restricts which client identifiers each user may connect with.
+    pub(crate) fn set_client_ids(&mut self, client_ids: ClientIdPolicy) {
         self.client_ids = client_ids;
     }
 

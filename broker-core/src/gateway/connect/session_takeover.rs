@@ -100,10 +100,8 @@ impl Gateway {
     pub(crate) fn old_connection(&self, last: Option<FencingToken>) -> TakeoverDeliveryState {
         let conn =
             last.and_then(|last| self.conns.of_session(last.session_id)).and_then(|id| self.conns.get(id));
-        match conn.map(|conn| &conn.state) {
-            Some(ConnState::Open(connected) | ConnState::Frozen(connected))
-                if Some(connected.session) == last =>
-            {
+        match conn.and_then(Conn::established) {
+            Some(connected) if Some(connected.session) == last => {
                 TakeoverDeliveryState::Sent(connected.session, connected.sent())
             }
             _ => TakeoverDeliveryState::Unknown,

@@ -14,7 +14,7 @@ use crate::gateway::client::ClientHandle;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
 use crate::gateway::intent::ClientIntent;
-use crate::gateway::topic_alias::{ApplyTopicAlias, TopicEncoding};
+use crate::gateway::topic_alias::TopicEncoding;
 use crate::message::recording::{GAP_TOPIC, is_recorded};
 use crate::message::{Message, audience};
 use crate::probe::ProbeEvent;
@@ -22,7 +22,6 @@ use crate::replication::{Receipt, ResponseKind};
 use crate::shard::queue::QueuedMessage;
 use crate::shard::state::read::PendingPacket;
 use crate::shard::{DeliveryStep, SessionShardState, ShardSet, ShardState, window_share};
-use crate::view::Direction;
 use bytestring::ByteString;
 
 /// A PUBLISH with a payload up to this size never exceeds the protocol's packet size limit, even
@@ -95,12 +94,9 @@ impl ClientHandle<'_> {
     /// Delivers the buffered QoS 0 messages from `shard`, unless further retained messages precede them.
     pub(super) fn release_behind_retained(&mut self, shard: ShardId) {
         let deliveries = self.connected().cold.retained_barrier.release(shard);
-        for Delivery { message, qos, retain, subscription_ids } in deliveries.into_iter().flatten() {
-            self.connected().local_queue_bytes -= message.size();
-            self.deliver(
-                &mut LiveMessage::owned(&message),
-                DeliveryOptions { qos, retain, ids: &subscription_ids },
-            );
+        for delivery in deliveries.into_iter().flatten() {
+            self.connected().local_queue_bytes -= delivery.message.size();
+            self.deliver(&mut LiveMessage::owned(&delivery.message), delivery.options());
         }
     }
 
@@ -139,12 +135,9 @@ impl ClientHandle<'_> {
     /// Moves QoS 0 messages from the backlog to the send buffer, leaving space for QoS 1 and 2.
     pub(crate) fn pump_qos0_backlog(&mut self) {
         while self.conn.send_buffer.bytes() <= self.send_high_watermark() / 2 {
-            let Some(Delivery { message, retain, subscription_ids, .. }) = self.pop_qos0_backlog() else {
-                return;
-            };
-            let options = DeliveryOptions { qos: QoS::AtMostOnce, retain, ids: &subscription_ids };
-            if let Err(reason) = self.write(&message, options, None, false) {
-                self.record_drop(&message, reason);
+            let Some(delivery) = self.pop_qos0_backlog() else { return };
+            if let Err(reason) = self.write(&delivery.message, delivery.options(), None, false) {
+                self.record_drop(&delivery.message, reason);
             }
         }
     }
@@ -177,9 +170,8 @@ impl ClientHandle<'_> {
                 return;
             }
             let Some(delivery) = connected.local_queue.pop_front() else { return };
-            let Delivery { message, qos, retain, subscription_ids } = delivery;
-            connected.local_queue_bytes -= message.size();
-            self.send_local(&message, DeliveryOptions { qos, retain, ids: &subscription_ids });
+            connected.local_queue_bytes -= delivery.message.size();
+            self.send_local(&delivery.message, delivery.options());
             let connected = self.connected();
             let is_blocked = !connected.local_queue.is_empty() && !connected.can_send_local();
             self.shared.turn.has_backlog |= is_blocked;
@@ -542,7 +534,7 @@ impl ClientHandle<'_> {
         self.traffic().messages_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);
-        self.shared.tracer.on_publish(self.conn, Direction::Out, message, options.qos, options.retain, id);
+        self.shared.tracer.on_publish(self.conn, message, options.qos, options.retain, id);
         // Do not sample retained or retransmitted messages: their latency includes the time for
         // which they were stored before the subscriber subscribed or reconnected.
         let is_sampled = !options.retain && !maybe_sent && !self.conn.is_peer;

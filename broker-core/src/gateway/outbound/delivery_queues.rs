@@ -17,6 +17,12 @@ pub struct Delivery {
     pub subscription_ids: Vec<u32>,
 }
 
+impl Delivery {
+    pub(crate) fn options(&self) -> DeliveryOptions<'_> {
+        DeliveryOptions { qos: self.qos, retain: self.retain, ids: &self.subscription_ids }
+    }
+}
+
 /// The delivery options of one message for one subscriber.
 #[derive(Clone, Copy)]
 pub(crate) struct DeliveryOptions<'a> {

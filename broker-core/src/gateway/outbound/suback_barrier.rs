@@ -6,7 +6,7 @@
 
 use super::BARRIER_TIMEOUT;
 use super::barrier_state::SubackBarrier;
-use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
+use super::delivery_queues::{DeliveryOptions, LiveMessage};
 use crate::gateway::client::ClientHandle;
 use crate::message::Message;
 use crate::probe::ProbeEvent;
@@ -96,9 +96,8 @@ impl ClientHandle<'_> {
 
     fn lower_suback_barrier(&mut self) {
         let Some(mut barrier) = self.connected().cold.suback_barrier.take() else { return };
-        for Delivery { message, qos, retain, subscription_ids } in std::mem::take(&mut barrier.deliveries) {
-            let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
-            self.deliver(&mut LiveMessage::owned(&message), options);
+        for delivery in std::mem::take(&mut barrier.deliveries) {
+            self.deliver(&mut LiveMessage::owned(&delivery.message), delivery.options());
         }
         self.schedule_delivery();
     }

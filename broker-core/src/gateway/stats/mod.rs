@@ -9,13 +9,9 @@ pub(super) mod presence;
 pub(super) mod sys_topics;
 
 use self::counters::LedShardTotals;
-use self::sys_topics::sys_message;
 use crate::base::ids::ConnId;
-use crate::codec::packet::QoS;
 use crate::gateway::Gateway;
 use crate::gateway::client::ClientHandle;
-use crate::message::Message;
-use crate::topic::TopicName;
 use crate::view::NodeView;
 use crate::view::health::Health;
 
@@ -42,13 +38,6 @@ impl Gateway {
             health.closed = Some("the node is shutting down".to_owned());
         }
         health
-    }
-
-    /// Builds a broker-generated QoS 1 message, which is also queued for disconnected durable
-    /// sessions.
-    pub(crate) fn announcement(&self, topic: &TopicName, text: String) -> Message {
-        let message = sys_message(topic.as_str().to_owned(), text, None);
-        Message { qos: QoS::AtLeastOnce, retain: false, ..message }
     }
 
     /// Publishes the `$SYS/broker` statistics to the local clients that subscribe to them.

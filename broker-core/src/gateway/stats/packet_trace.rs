@@ -57,19 +57,18 @@ impl PacketTracer {
         }
     }
 
-    /// Traces a PUBLISH with the QoS and RETAIN flag that it has on this connection.
+    /// Traces a PUBLISH to a client, with the QoS and RETAIN flag that it has on this connection.
     #[inline]
     pub(crate) fn on_publish(
         &mut self,
         conn: &Conn,
-        direction: Direction,
         message: &Message,
         qos: QoS,
         retain: bool,
         id: Option<PacketId>,
     ) {
         if !self.filters.is_empty() {
-            self.capture_publish(conn, direction, &message.topic, &message.payload, (qos, retain, id));
+            self.capture_publish(conn, Direction::Out, &message.topic, &message.payload, (qos, retain, id));
         }
     }
 

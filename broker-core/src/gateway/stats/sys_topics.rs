@@ -158,7 +158,7 @@ impl SysPublisher {
 }
 
 /// Builds a broker-generated retained QoS 0 message.
-pub(super) fn sys_message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
+fn sys_message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
     let topic = TopicName::of_parsed(topic.into());
     Message { retain: true, expires_at, ..Message::new(topic, value.into(), QoS::AtMostOnce) }
 }
