@@ -151,8 +151,7 @@ pub(crate) fn client(args: &ClientArgs) -> Result<u8, String> {
 fn issue_certificate(folder: &Path, listen: Option<SocketAddr>) -> Result<ProxyTls, String> {
     let fixed = listen.map(|address| format!(",{}", address.ip())).unwrap_or_default();
     let names = vec![format!("localhost,127.0.0.1,::1{fixed}")];
-    let request = CertsArgs { folder: folder.to_owned(), names, days: certs::DAYS };
-    certs::issue(&request, &|_| Ok(())).map_err(|error| error.to_string())?;
+    certs::issue(&CertsArgs::new(folder, names), &|_| Ok(())).map_err(|error| error.to_string())?;
     ProxyTls::load(&folder.join("localhost.crt"), &folder.join("localhost.key"), Some(folder.join("ca.crt")))
 }
 

@@ -7,7 +7,7 @@ use crate::commands::output::print_line;
 use clap::{Args, value_parser};
 use node_copies::NodeCertificateCopies;
 use quorate_common::error::Failure;
-use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue_all, replace_keys, revoke};
+use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue, revoke};
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
@@ -49,14 +49,12 @@ pub(super) fn execute(options: &CertsOptions) -> Result<(), Failure> {
         folder: options.folder.clone(),
         names: options.names.clone(),
         days: options.days.unwrap_or(DAYS),
+        key_type: options.rsa.then_some(KeyType::Rsa).or(options.ecdsa.then_some(KeyType::Ecdsa)),
+        new_keys: options.new_key,
     };
-    let key_type = options.rsa.then_some(KeyType::Rsa).or(options.ecdsa.then_some(KeyType::Ecdsa));
     let copies = NodeCertificateCopies::find(&args);
-    let result = match (options.new_key, options.revoke) {
-        (true, _) => replace_keys(&args, key_type, &print_line),
-        (false, true) => revoke(&args, &print_line),
-        (false, false) => issue_all(&args, false, key_type, &print_line),
-    };
+    let only_revokes = options.revoke && !options.new_key;
+    let result = if only_revokes { revoke(&args, &print_line) } else { issue(&args, &print_line) };
     // A failed command may have changed some of the files.
     result.and(copies.update())
 }

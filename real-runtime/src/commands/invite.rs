@@ -12,8 +12,7 @@ use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_common::text_file;
-use quorate_node::certs;
-use quorate_node::certs::CertsArgs;
+use quorate_node::certs::{self, CertsArgs};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -109,7 +108,7 @@ pub(super) fn token(
     };
     let name = format!("node-{}", host.replace(':', "-"));
     let names = vec![format!("{name},{}", host.trim_end_matches('.'))];
-    certs::issue(&CertsArgs { folder: certs.clone(), names, days: certs::DAYS }, &|_| Ok(()))?;
+    certs::issue(&CertsArgs::new(&certs, names), &|_| Ok(()))?;
     let read = |file: &str| {
         let path = certs.join(file);
         text_file::read(&path, FILE_BYTES_MAX)

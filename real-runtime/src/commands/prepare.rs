@@ -21,7 +21,7 @@ use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_common::text_file;
 use quorate_node::auth::Passwords;
-use quorate_node::certs::{self, CertsArgs, DAYS};
+use quorate_node::certs::{self, CertsArgs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -248,7 +248,7 @@ pub(super) fn write_nodes(
         let host = host.to_string();
         format!("node-{number},{}", host.trim_end_matches('.'))
     });
-    certs::issue(&CertsArgs { folder: certs.clone(), names: names.collect(), days: DAYS }, &report)?;
+    certs::issue(&CertsArgs::new(&certs, names.collect()), &report)?;
     for ((address, text), number) in addresses.iter().zip(configurations).zip(1..) {
         let name = format!("node-{number}");
         let node_dir = folder.join(&name);

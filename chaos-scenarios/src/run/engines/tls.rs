@@ -2,7 +2,7 @@
 
 use broker_core::internal::base::rng::Rng;
 use quorate_common::config::Config;
-use quorate_node::certs::{CertsArgs, DAYS, issue};
+use quorate_node::certs::{CertsArgs, issue};
 use quorate_node::transport::Net;
 use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{SecureListener, SecureNet};
@@ -28,7 +28,7 @@ impl<'a> Certificates<'a> {
     /// Issues a certificate for the nodes and relays at these addresses.
     pub(super) fn make(folder: &'a Path, addresses: impl Iterator<Item = IpAddr>) -> io::Result<Self> {
         let names = addresses.fold("node".to_owned(), |names, address| format!("{names},{address}"));
-        let args = CertsArgs { folder: folder.to_owned(), names: vec![names], days: DAYS };
+        let args = CertsArgs::new(folder, vec![names]);
         issue(&args, &|_| Ok(())).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(Certificates { folder })
     }

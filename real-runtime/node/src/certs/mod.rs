@@ -52,6 +52,17 @@ pub struct CertsArgs {
     pub names: Vec<String>,
     /// Validity of the certificates, in days.
     pub days: u16,
+    /// The type of new keys. If `None`, a replacement has the type of the old key.
+    pub key_type: Option<KeyType>,
+    /// Whether to revoke the existing certificates, and replace their keys.
+    pub new_keys: bool,
+}
+
+impl CertsArgs {
+    /// Requests certificates for `names` with the default options.
+    pub fn new(folder: &Path, names: Vec<String>) -> Self {
+        CertsArgs { folder: folder.to_owned(), names, days: DAYS, key_type: None, new_keys: false }
+    }
 }
 
 /// `quorate certs --revoke`: revokes the certificates and keys of `args.names`.
@@ -68,27 +79,6 @@ pub fn revoke(args: &CertsArgs, progress: &ProgressCallback) -> Result<(), Failu
     }
     let names = parse_names(args)?;
     revoke_names(folder, &names.iter().map(|names| names.first).collect::<Vec<_>>(), progress)
-}
-
-/// `quorate certs --new-key`: revokes the existing certificates of `args.names`, and issues new
-/// ones with new keys. Revocation comes first because an old key cannot be revoked once its files
-/// are overwritten.
-///
-/// # Errors
-/// As [`revoke()`] and [`issue`].
-pub fn replace_keys(
-    args: &CertsArgs,
-    key_type: Option<KeyType>,
-    progress: &ProgressCallback,
-) -> Result<(), Failure> {
-    let mut issued = Vec::new();
-    for names in parse_names(args)? {
-        issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
-    }
-    if !issued.is_empty() {
-        revoke_names(&args.folder, &issued, progress)?;
-    }
-    issue_all(args, true, key_type, progress)
 }
 
 fn revoke_names(folder: &Path, names: &[&str], progress: &ProgressCallback) -> Result<(), Failure> {
@@ -111,24 +101,25 @@ fn parse_names(args: &CertsArgs) -> Result<Vec<CertificateNames<'_>>, Failure> {
     args.names.iter().map(|names| CertificateNames::parse(names)).collect()
 }
 
-/// Issues the certificates requested in `args`, creating the CA first if necessary.
+/// Issues the certificates requested in `args`, creating the CA first if necessary. An existing key is
+/// reused unless it is revoked or `args.new_keys` is set.
 ///
 /// # Errors
-/// If a name is not valid in a certificate, a file cannot be read or written, or `progress` fails.
+/// If a name is not valid in a certificate, a file cannot be read or written, or `progress` fails. With
+/// `args.new_keys`, also as [`revoke()`].
 pub fn issue(args: &CertsArgs, progress: &ProgressCallback) -> Result<(), Failure> {
-    issue_all(args, false, None, progress)
-}
-
-/// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set. Without
-/// `key_type`, a replacement has the type of the old key.
-pub fn issue_all(
-    args: &CertsArgs,
-    new_keys: bool,
-    key_type: Option<KeyType>,
-    progress: &ProgressCallback,
-) -> Result<(), Failure> {
     let names = parse_names(args)?;
-    let folder = &args.folder;
+    let (folder, key_type, new_keys) = (&args.folder, args.key_type, args.new_keys);
+    // Revoke first, because an old key cannot be revoked once its files are overwritten.
+    if new_keys {
+        let mut issued = Vec::new();
+        for names in &names {
+            issued.extend(read(folder, names.first, "crt")?.map(|_| names.first));
+        }
+        if !issued.is_empty() {
+            revoke_names(folder, &issued, progress)?;
+        }
+    }
     DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(|error| {
         Failure::run(format!(
             "cannot create the directory {}: {error}; choose another path",

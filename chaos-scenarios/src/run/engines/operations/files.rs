@@ -7,7 +7,7 @@ use super::topology::{
 use super::webhook;
 use super::world::OperationsRun;
 use quorate_node::auth::Passwords;
-use quorate_node::certs::{CertsArgs, DAYS, issue};
+use quorate_node::certs::{CertsArgs, issue};
 use std::fs;
 use std::path::PathBuf;
 
@@ -35,8 +35,7 @@ pub(super) fn issue_certificates(world: &OperationsRun) {
     let node =
         (1..=JOINER).fold("node".to_owned(), |names, node| format!("{names},{}", address(node, 0).ip()));
     let names = (0..CERTIFICATES).map(|number| format!("cert-{number}")).chain([node]).collect();
-    issue(&CertsArgs { folder: world.folder.path().to_owned(), names, days: DAYS }, &|_| Ok(()))
-        .expect("the names are valid");
+    issue(&CertsArgs::new(world.folder.path(), names), &|_| Ok(())).expect("the names are valid");
 }
 
 pub(super) fn write_one(world: &OperationsRun, node: usize, name: &str, text: &str) {

@@ -2,8 +2,7 @@ use super::{
     IoThread, IoThreads, MigrationDirection, MigrationQuota, OffloadPool as _, PIPE_BYTES_MAX, SecureStream,
     restore_returned_socket,
 };
-use crate::certs;
-use crate::certs::CertsArgs;
+use crate::certs::{self, CertsArgs};
 use crate::transport::tls::{TlsKeys, trust};
 use crate::transport::{IdleSockets as _, ParkOutcome};
 use crate::transport::{Listener as _, TokioNet};
@@ -63,7 +62,7 @@ impl IoThreads {
 fn tls_connection_migrates_with_its_session_state() {
     run(async {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let args = CertsArgs { folder: folder.path().into(), names: vec!["b,127.0.0.1".into()], days: 1 };
+        let args = CertsArgs::new(folder.path(), vec!["b,127.0.0.1".into()]);
         certs::issue(&args, &|_| Ok(())).expect("certificates");
         let dir = folder.path().display();
         let text = format!("[tls]\ncertificate = \"{dir}/b.crt\"\nkey = \"{dir}/b.key\"\n");
@@ -236,7 +235,7 @@ struct TlsFixture {
 impl TlsFixture {
     async fn new(handshake_timeout: Duration) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let args = CertsArgs { folder: folder.path().into(), names: vec!["b,127.0.0.1".into()], days: 1 };
+        let args = CertsArgs::new(folder.path(), vec!["b,127.0.0.1".into()]);
         certs::issue(&args, &|_| Ok(())).expect("certificates");
         let paths = ["ca.crt", "b.crt", "b.key"].map(|name| folder.path().join(name));
         let [ca, certificate, key] = &paths;
