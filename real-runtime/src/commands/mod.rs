@@ -49,6 +49,7 @@ mod tests;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorate_common::error::Failure;
 use quorate_common::help;
+use quorate_server::serve::ServeArgs;
 use quorate_server::{output, runtime};
 
 const EXAMPLES: &str = "\
@@ -97,7 +98,7 @@ pub(crate) enum Command {
     Dev(dev::DevOptions),
     Prepare(prepare::PrepareOptions),
     Install(install::InstallOptions),
-    Serve(serve::ServeOptions),
+    Serve(ServeArgs),
     Config(config::ConfigOptions),
     Check(check::CheckOptions),
     Invite(invite::InviteOptions),

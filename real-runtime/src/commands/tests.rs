@@ -19,7 +19,7 @@ fn dev(line: &str) -> DevClusterSettings {
 
 fn serve(line: &str) -> ServeArgs {
     let Command::Serve(options) = parse(line) else { panic!("{line}") };
-    options.to_args()
+    options
 }
 
 /// The configuration file, the change and `--wait`.

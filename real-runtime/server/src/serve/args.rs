@@ -1,17 +1,21 @@
-//! The arguments of `quorate serve`.
+//! The arguments of `quorate serve`. The doc comments are the help texts.
 
 use quorate_common::address::Address;
 use std::path::PathBuf;
 
-/// Arguments of `quorate serve`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Serve MQTT, standalone or as a cluster member
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub struct ServeArgs {
-    /// The configuration file.
+    /// The configuration file
+    #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// If not empty, replaces the configured listen addresses.
+    /// Listen on this address instead of the configured ones; can be repeated
+    #[arg(long, value_name = "ADDR:PORT")]
     pub listen: Vec<Address>,
-    /// Overrides the configured data directory.
+    /// Use this data directory instead of the configured one
+    #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Whether to shut down at EOF on standard input.
+    /// Stop at EOF on standard input, so that this process does not outlive its parent
+    #[arg(long)]
     pub until_stdin_ends: bool,
 }
