@@ -42,8 +42,7 @@ pub(super) fn execute(args: &PasswdOptions) -> Result<(), Failure> {
         Passwords::delete(&args.file, &args.user)
     } else {
         let password = read_password(args.stdin, "the password file was not changed")?;
-        let set = if args.scram { Passwords::set_for_scram } else { Passwords::set };
-        set(&args.file, &args.user, &password)
+        Passwords::set(&args.file, &args.user, &password, args.scram)
     };
     result.map_err(|error| failure(&error))
 }

@@ -1,11 +1,10 @@
 //! Implementations of the core's `AuthProvider`, which authenticate a client's credentials and
 //! determine its permissions.
 
+use super::Passwords;
 use super::password_cache::PasswordCache;
-use super::{Exchange, Passwords, ScramError};
 use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
 use broker_core::internal::base::collect::CollectBTree as _;
-use bytes::Bytes;
 use quorate_common::config::{self, AclRule};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -98,15 +97,6 @@ impl PasswordAuth {
 
     pub(crate) fn passwords(&self) -> &Arc<Passwords> {
         &self.passwords
-    }
-
-    /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
-    /// the server's challenge.
-    ///
-    /// # Errors
-    /// If the message is invalid or no random nonce can be generated.
-    pub(crate) fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
-        self.passwords.start_scram(message)
     }
 
     pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
@@ -226,7 +216,7 @@ mod tests {
     fn one_user() -> Arc<Passwords> {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("passwords");
-        Passwords::set(&path, "alice", b"one").expect("a new file");
+        Passwords::set(&path, "alice", b"one", false).expect("a new file");
         Arc::new(Passwords::read(&path).expect("the file is valid"))
     }
 

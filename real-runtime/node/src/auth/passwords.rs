@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use broker_core::internal::base::shared_map::SyncMap;
 use bytes::Bytes;
 use quorate_common::{mosquitto_conf, text_file};
+use std::error::Error;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -162,12 +163,14 @@ impl Passwords {
     /// Hashes `password` with Argon2id or, if `for_scram` is set, into a SCRAM-SHA-256 verifier.
     /// Takes tens of milliseconds. A generated password gets SHA-512 or a cheaper verifier instead.
     pub fn hash(password: &[u8], for_scram: bool) -> Result<String, PasswordFileError> {
-        if !for_scram {
-            return hash(password);
-        }
-        let verifier =
-            ScramVerifier::new(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
-        Ok(verifier.to_string())
+        let hashed: Result<String, Box<dyn Error>> = if for_scram {
+            ScramVerifier::new(password).map(|verifier| verifier.to_string()).map_err(Box::from)
+        } else if is_generated(password) {
+            new_sha512(password).map_err(Box::from)
+        } else {
+            new_argon2(password).map(|hash| hash.to_string())
+        };
+        hashed.map_err(|error| PasswordFileError::Hash(error.to_string()))
     }
 
     /// Whether `password` is the password of `user`. Can take tens of milliseconds, whether or not the
@@ -213,26 +216,14 @@ impl Passwords {
         self.hashes.sample(hasher.finish()).map_or(&self.dummy_hash, |(_, hash)| hash)
     }
 
-    /// Sets the password of `user` in the file at `path`, creating the file if necessary.
+    /// Sets the password of `user` in the file at `path`, creating the file if necessary. With `for_scram`,
+    /// the user can also log in without sending the password.
     ///
     /// # Errors
     /// If the name is invalid, or the file cannot be read or replaced. The file is then unchanged.
-    pub fn set(path: &Path, user: &str, password: &[u8]) -> Result<(), PasswordFileError> {
+    pub fn set(path: &Path, user: &str, password: &[u8], for_scram: bool) -> Result<(), PasswordFileError> {
         check_name(user).map_err(PasswordFileError::BadName)?;
-        Self::set_entry(path, user, &hash(password)?)
-    }
-
-    /// Like [`Passwords::set`], but stores a SCRAM-SHA-256 verifier, so that the user can also log
-    /// in without sending the password.
-    ///
-    /// # Errors
-    /// As [`Passwords::set`].
-    pub fn set_for_scram(path: &Path, user: &str, password: &[u8]) -> Result<(), PasswordFileError> {
-        check_name(user).map_err(PasswordFileError::BadName)?;
-        Self::set_entry(path, user, &Self::hash(password, true)?)
-    }
-
-    fn set_entry(path: &Path, user: &str, hash: &str) -> Result<(), PasswordFileError> {
+        let hash = Self::hash(password, for_scram)?;
         let old = match read_bounded(path) {
             Err(PasswordFileError::Io { error, .. }) if error.kind() == io::ErrorKind::NotFound => {
                 String::new()
@@ -282,7 +273,7 @@ impl Passwords {
                 passwords.store(user, Some(hash));
             }
         }
-        Ok(Passwords { dummy_hash: hash(b"")?, ..passwords })
+        Ok(Passwords { dummy_hash: Self::hash(b"", false)?, ..passwords })
     }
 }
 
@@ -299,14 +290,6 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
 
 fn is_entry_of(line: &str, user: &str) -> bool {
     matches!(password_line::parse(line), Ok(Some((name, _))) if name == user)
-}
-
-fn hash(password: &[u8]) -> Result<String, PasswordFileError> {
-    if is_generated(password) {
-        return new_sha512(password).map_err(|error| PasswordFileError::Hash(error.to_string()));
-    }
-    let hashed = new_argon2(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
-    Ok(hashed.to_string())
 }
 
 fn read_bounded(path: &Path) -> Result<String, PasswordFileError> {
@@ -340,10 +323,10 @@ mod tests {
     fn a_user_is_added_changed_and_removed() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("passwords");
-        Passwords::set(&file, "alice", b"one").expect("a new file");
+        Passwords::set(&file, "alice", b"one", false).expect("a new file");
         assert_eq!(fs::metadata(&file).expect("the file exists").permissions().mode() & 0o777, 0o600);
-        Passwords::set(&file, "bob", b"two").expect("a second user");
-        Passwords::set(&file, "alice", b"three").expect("a new password");
+        Passwords::set(&file, "bob", b"two", false).expect("a second user");
+        Passwords::set(&file, "alice", b"three", false).expect("a new password");
         let passwords = Passwords::read(&file).expect("the file is valid");
         assert!(passwords.verify("alice", b"three") && passwords.verify("bob", b"two"));
         assert!(
@@ -365,7 +348,7 @@ mod tests {
     fn a_file_keeps_its_owner_and_its_mode() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("passwords");
-        Passwords::set(&file, "alice", b"one").expect("a new file");
+        Passwords::set(&file, "alice", b"one", false).expect("a new file");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("this process owns the file");
         // Only root can change the owner of a file.
         let (uid, gid) = if rustix::process::getuid().is_root() {
@@ -375,7 +358,7 @@ mod tests {
             let own = fs::metadata(&file).expect("the file exists");
             (own.uid(), own.gid())
         };
-        Passwords::set(&file, "bob", b"two").expect("a second user");
+        Passwords::set(&file, "bob", b"two", false).expect("a second user");
         Passwords::delete(&file, "alice").expect("the user exists");
         let kept = fs::metadata(&file).expect("the file exists");
         assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (uid, gid, 0o640));
@@ -436,7 +419,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("passwords");
         fs::write(&file, "# people\n\n").expect("writable");
-        Passwords::set(&file, "alice", b"one").expect("comments are fine");
+        Passwords::set(&file, "alice", b"one", false).expect("comments are fine");
         assert!(fs::read_to_string(&file).expect("readable").starts_with("# people\n\nalice:$argon2id$"));
         for bad in ["alice", "alice:secret", ":x", "a:$argon2id$v=19$m=16,t=2,p=1$c2FsdHNhbHQ"] {
             fs::write(&file, format!("# c\n{bad}\n")).expect("writable");
@@ -444,7 +427,10 @@ mod tests {
                 matches!(Passwords::read(&file), Err(PasswordFileError::BadLine { line: 2, .. })),
                 "{bad}"
             );
-            assert!(Passwords::set(&file, "bob", b"x").is_err(), "a damaged file is not rewritten: {bad}");
+            assert!(
+                Passwords::set(&file, "bob", b"x", false).is_err(),
+                "a damaged file is not rewritten: {bad}"
+            );
         }
     }
 
@@ -469,9 +455,9 @@ mod tests {
         for (name, error) in
             [("", NameError::Empty), ("a:b", NameError::Character), ("a\nb", NameError::Character)]
         {
-            let result = Passwords::set(&nowhere, name, b"x");
+            let result = Passwords::set(&nowhere, name, b"x", false);
             assert!(matches!(result, Err(PasswordFileError::BadName(found)) if found == error), "{name:?}");
         }
-        assert!(matches!(Passwords::set(&nowhere, "a", b"x"), Err(PasswordFileError::Io { .. })));
+        assert!(matches!(Passwords::set(&nowhere, "a", b"x", false), Err(PasswordFileError::Io { .. })));
     }
 }

@@ -33,76 +33,55 @@ const MESSAGE_BYTES_MAX: usize = 4_096;
 type ScramKey = [u8; KEY_BYTES];
 
 /// The reason why a SCRAM exchange failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScramError {
     /// The client's message is not UTF-8, contains NUL, or exceeds the size limit.
+    #[error("the SCRAM message is not UTF-8, contains NUL, or is too long")]
     InvalidMessage,
     /// The first message does not start with a valid GS2 header.
+    #[error("the first SCRAM message has no valid GS2 header, such as `n,,`")]
     UnsupportedHeader,
     /// The client requires channel binding.
+    #[error("SCRAM channel binding is not supported; disable it in the client")]
     ChannelBinding,
     /// The authorization identity differs from the user name.
+    #[error("the SCRAM authorization identity differs from the user name; omit it")]
     OtherIdentity,
     /// A message has the attribute `m`, which marks an extension that the server must understand.
+    #[error("the SCRAM message requires an unsupported extension (`m=`)")]
     MandatoryExtension,
     /// An attribute is repeated, misplaced or not of the form `LETTER=VALUE`.
+    #[error("the SCRAM message has a malformed or repeated attribute")]
     MalformedAttribute,
     /// A name is empty or wrongly escaped.
+    #[error("a SCRAM name is empty, or has `=` other than in `=2C` and `=3D`")]
     MalformedName,
     /// The first message has no user name.
+    #[error("the first SCRAM message has no user name")]
     MissingUserName,
     /// The first message has no nonce of printable ASCII characters.
+    #[error("the first SCRAM message has no nonce of printable ASCII characters")]
     MissingNonce,
     /// The final message has no proof.
+    #[error("the final SCRAM message has no proof")]
     MissingProof,
     /// The final message does not repeat the header and the nonce of this exchange.
+    #[error("the final SCRAM message belongs to another exchange")]
     NonceMismatch,
     /// The proof is not 32 bytes in base64.
+    #[error("the SCRAM proof is malformed")]
     MalformedProof,
     /// The user is not in the password file, or has no SCRAM verifier.
+    #[error("there is no such user, or the password was set without `--scram`")]
     UnknownUser,
     /// The proof does not match the stored verifier.
+    #[error("the password is wrong")]
     WrongPassword,
     /// The operating system's random number generator failed, with this message.
+    #[error("cannot generate a random SCRAM nonce: {0}")]
     Random(String),
 }
-
-impl ScramError {
-    /// The error's message, without the details that [`ScramError::Random`] holds.
-    pub(crate) fn summary(&self) -> &'static str {
-        match self {
-            ScramError::InvalidMessage => "the SCRAM message is not UTF-8, contains NUL, or is too long",
-            ScramError::UnsupportedHeader => "the first SCRAM message has no valid GS2 header, such as `n,,`",
-            ScramError::ChannelBinding => "SCRAM channel binding is not supported; disable it in the client",
-            ScramError::OtherIdentity => {
-                "the SCRAM authorization identity differs from the user name; omit it"
-            }
-            ScramError::MandatoryExtension => "the SCRAM message requires an unsupported extension (`m=`)",
-            ScramError::MalformedAttribute => "the SCRAM message has a malformed or repeated attribute",
-            ScramError::MalformedName => "a SCRAM name is empty, or has `=` other than in `=2C` and `=3D`",
-            ScramError::MissingUserName => "the first SCRAM message has no user name",
-            ScramError::MissingNonce => "the first SCRAM message has no nonce of printable ASCII characters",
-            ScramError::MissingProof => "the final SCRAM message has no proof",
-            ScramError::NonceMismatch => "the final SCRAM message belongs to another exchange",
-            ScramError::MalformedProof => "the SCRAM proof is malformed",
-            ScramError::UnknownUser => "there is no such user, or the password was set without `--scram`",
-            ScramError::WrongPassword => "the password is wrong",
-            ScramError::Random(_) => "cannot generate a random SCRAM nonce",
-        }
-    }
-}
-
-impl fmt::Display for ScramError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ScramError::Random(cause) => write!(f, "{}: {cause}", self.summary()),
-            _ => f.write_str(self.summary()),
-        }
-    }
-}
-
-impl std::error::Error for ScramError {}
 
 /// The credentials that the server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]

@@ -81,7 +81,8 @@ enum FastAuthResult {
 }
 
 impl AuthLimits {
-    fn of(config: &Config) -> Self {
+    /// The limits in the `[auth]` section of `config`.
+    pub fn of(config: &Config) -> Self {
         let at_once_max = u32::from(config.auth.checks_at_once_max);
         AuthLimits { at_once_max, waiting_max: config.auth.checks_waiting_max }
     }
@@ -291,7 +292,7 @@ impl Authenticator {
             return AuthResponse::Refused("SCRAM needs users with passwords, and there are none".to_owned());
         };
         if request.is_first {
-            return match gate.start_scram(&request.data) {
+            return match gate.passwords().start_scram(&request.data) {
                 Ok((exchange, answer)) => {
                     self.exchanges.insert(request.conn, exchange);
                     AuthResponse::Continue(answer)

@@ -237,10 +237,7 @@ fn authenticator(config: &Config, listeners: &Listeners, passwords: Option<Passw
         None => Authenticator::anonymous(AnonymousAuth::new(acl)),
         Some(passwords) => Authenticator::passwords(
             PasswordAuth::new(acl, Arc::new(passwords), config.allow_anonymous),
-            AuthLimits {
-                at_once_max: u32::from(config.auth.checks_at_once_max),
-                waiting_max: config.auth.checks_waiting_max,
-            },
+            AuthLimits::of(config),
         ),
     }
 }

@@ -522,7 +522,7 @@ fn shutdown_completes_after_the_last_client_closes() {
 fn alice_only(limits: AuthLimits) -> Authenticator {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("passwords");
-    Passwords::set(&path, "alice", b"secret").expect("a new file");
+    Passwords::set(&path, "alice", b"secret", false).expect("a new file");
     let passwords = Arc::new(Passwords::read(&path).expect("the file is valid"));
     Authenticator::passwords(PasswordAuth::new(Arc::from([]), passwords, false), limits)
 }
