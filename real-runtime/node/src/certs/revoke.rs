@@ -6,7 +6,7 @@
 
 use super::{CA_NAME, CERTIFICATE_MODE, DAY, DAYS_MAX, SigningCa, read, write};
 use crate::transport::tls::crl::{Crl, Revocations, key_serial};
-use crate::transport::tls::signatures;
+use crate::transport::tls::{issuer, signatures};
 use quorate_common::error::Failure;
 use rcgen::{
     CertificateRevocationListParams, KeyIdMethod, KeyPair, PublicKeyData as _, RevokedCertParams,
@@ -19,7 +19,6 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::SystemTime;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::ReasonCode;
 
@@ -79,7 +78,9 @@ pub(super) fn revoke(folder: &Path, authority: &SigningCa, names: &[&str]) -> Re
         crl_number: number.saturating_add(1).into(),
         issuing_distribution_point: None,
         revoked_certs: entries.into_iter().map(entry).collect(),
-        key_identifier_method: key_identifier(&ca_certificate),
+        // OpenSSL finds the issuer of a CRL by its key identifier.
+        key_identifier_method: issuer::key_id(&ca_certificate)
+            .map_or(KeyIdMethod::Sha256, |id| KeyIdMethod::PreSpecified(id.to_vec())),
     };
     let list = params.signed_by(&authority.issuer).and_then(|list| list.pem()).map_err(|error| {
         Failure::run(format!("the CA in {} cannot sign a revocation list: {error}", folder.display()))
@@ -145,15 +146,6 @@ fn crl_sections(text: &str) -> impl Iterator<Item = &str> {
         let rest = &text[start..];
         Some(&rest[..rest.find(CRL_END)? + CRL_END.len()])
     })
-}
-
-/// The key identifier by which OpenSSL finds the issuer of a CRL.
-fn key_identifier(ca: &X509Certificate<'_>) -> KeyIdMethod {
-    let known = ca.iter_extensions().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::SubjectKeyIdentifier(id) => Some(KeyIdMethod::PreSpecified(id.0.to_vec())),
-        _ => None,
-    });
-    known.unwrap_or(KeyIdMethod::Sha256)
 }
 
 fn certificate(folder: &Path, name: &str) -> Result<Option<CertificateDer<'static>>, Failure> {

@@ -153,11 +153,9 @@ pub(super) async fn apply_certificates(
     trigger: Trigger,
 ) -> Result<(), Failure> {
     let current = keys.files();
-    let load = move || match trigger {
-        Trigger::Operator => LoadedTlsConfigs::load_for(&config, &listeners),
-        Trigger::FileChange => {
-            LoadedTlsConfigs::load_keeping(&config, &listeners, current.revocation_record())
-        }
+    let load = move || {
+        let earlier = (trigger == Trigger::FileChange).then(|| current.revocation_record());
+        LoadedTlsConfigs::load(&config, &listeners, earlier.unwrap_or_default())
     };
     let read = spawn_blocking(load).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));

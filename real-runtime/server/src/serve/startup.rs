@@ -73,7 +73,7 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     }
     let clients = Listeners::new(config);
     let earlier = clients.with_tls().next().map(|_| RevocationRecord::load(&config.data));
-    let keys = TlsKeys::new(LoadedTlsConfigs::load_keeping(config, &clients, earlier.unwrap_or_default())?);
+    let keys = TlsKeys::new(LoadedTlsConfigs::load(config, &clients, earlier.unwrap_or_default())?);
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");

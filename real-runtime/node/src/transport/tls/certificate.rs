@@ -80,15 +80,7 @@ pub(super) fn time_left(
 
 /// The SHA-256 digest of the certificate's `SubjectPublicKeyInfo`, in hexadecimal.
 pub fn key_fingerprint(certificate: &X509Certificate<'_>) -> String {
-    Sha256::digest(certificate.public_key().raw)
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 0xF])
-        .map(hex_digit)
-        .collect()
-}
-
-fn hex_digit(nibble: u8) -> char {
-    char::from(b"0123456789abcdef"[usize::from(nibble)])
+    Sha256::digest(certificate.public_key().raw).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The [`key_fingerprint`] of the first certificate of `chain`.

@@ -77,7 +77,7 @@ pub(super) fn agree<T: PartialEq>(one: Option<T>, other: Option<T>) -> bool {
 }
 
 /// The subject key identifier.
-pub(super) fn key_id<'a>(certificate: &X509Certificate<'a>) -> Option<&'a [u8]> {
+pub(crate) fn key_id<'a>(certificate: &X509Certificate<'a>) -> Option<&'a [u8]> {
     certificate.iter_extensions().find_map(|extension| match extension.parsed_extension() {
         ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
         _ => None,

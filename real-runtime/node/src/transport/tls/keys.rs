@@ -100,9 +100,10 @@ impl TlsKeys {
     /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
     ///
     /// # Errors
-    /// As [`LoadedTlsConfigs::load_for`].
+    /// As [`LoadedTlsConfigs::load`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        LoadedTlsConfigs::load_for(config, &Listeners::without_tables(config)).map(TlsKeys::new)
+        let listeners = Listeners::without_tables(config);
+        LoadedTlsConfigs::load(config, &listeners, RevocationRecord::default()).map(TlsKeys::new)
     }
 
     /// Starts with `files`.
@@ -256,17 +257,12 @@ impl TlsKeys {
 }
 
 impl LoadedTlsConfigs {
-    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them. Warns of a
-    /// certificate that expires soon.
+    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them. The `earlier`
+    /// revocations apply even if no CRL has them. Warns of a certificate that expires soon.
     ///
     /// # Errors
     /// If a certificate, key or CRL file is unusable.
-    pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
-        Self::load_keeping(config, listeners, RevocationRecord::default())
-    }
-
-    /// Like [`LoadedTlsConfigs::load_for`], but the `earlier` revocations apply even if no CRL has them.
-    pub fn load_keeping(
+    pub fn load(
         config: &Config,
         listeners: &Listeners,
         earlier: RevocationRecord,

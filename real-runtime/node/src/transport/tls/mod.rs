@@ -13,7 +13,7 @@ mod crl_scope;
 mod error;
 mod expiry;
 mod handshake_errors;
-mod issuer;
+pub(crate) mod issuer;
 mod keys;
 mod path;
 mod peer_certificates;
