@@ -78,15 +78,11 @@ impl<N: Net> SecureNet<N> {
         }
     }
 
-    /// Limits the number of concurrent handshakes per listener.
-    pub fn with_handshakes(self, handshakes_max: usize) -> Self {
-        SecureNet { handshakes_max: handshakes_max.clamp(1, HANDSHAKES_MAX), ..self }
-    }
-
-    /// Sets the number of concurrent handshakes on listeners for clients, which may exceed
+    /// Limits the number of concurrent handshakes per listener. Only the listeners for clients may exceed
     /// `HANDSHAKES_MAX`.
-    pub fn with_client_handshakes(self, handshakes_max: usize) -> Self {
-        SecureNet { client_handshakes_max: Some(handshakes_max.max(1)), ..self }
+    pub fn with_handshakes(self, handshakes_max: usize) -> Self {
+        let client_handshakes_max = Some(handshakes_max.max(1));
+        SecureNet { handshakes_max: handshakes_max.clamp(1, HANDSHAKES_MAX), client_handshakes_max, ..self }
     }
 
     /// Applies `admission` to client listeners, and limits the total number of TLS client

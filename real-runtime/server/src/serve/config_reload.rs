@@ -2,7 +2,7 @@
 //! of each changed option. Certificates are also reloaded when their files change.
 
 use super::reload::{
-    AccessFiles, Trigger, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
+    Trigger, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
 use super::renewal::{self, CertificateWatcher};
 use super::table_reload::{self, AppliedConfigTables};
@@ -117,9 +117,8 @@ impl<S: Stream> ConfigReloader<S> {
         let mut loaded = self.loaded.lock().await;
         let (values, log) = &mut *loaded;
         let mut report = NodeReload::default();
-        let files =
-            AccessFiles { config: self.args.config.clone(), passwords: self.config.password_file.clone() };
-        let access = apply_access_files(files, &self.node).await;
+        let passwords = self.config.password_file.clone();
+        let access = apply_access_files(self.args.config.clone(), passwords, &self.node).await;
         report.reloaded.extend(access.has_new_passwords.then(|| "passwords".to_owned()));
         report.errors.extend(access.errors);
         report.warnings.extend(access.warning);

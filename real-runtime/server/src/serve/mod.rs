@@ -57,7 +57,6 @@ use quorate_node::production::{self, ProductionNode};
 use quorate_node::simulation;
 use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use quorate_node::storage::{DiskThread, StorageError};
-use quorate_node::transport::tls::TlsKeys;
 use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
 use startup::{PreparedStartup, StartupMode};
@@ -321,7 +320,9 @@ async fn serve(
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
-    reload_on_sighup((args, config, options), &configured, &node, net.keys(), guard)?;
+    let sighup = (!simulation::is_active()).then(ReloadSignal::install).transpose();
+    let sighup = sighup.map_err(|error| signals_failure(&error))?;
+    config_reload::start(sighup, (args, config, options), &configured, &node, net.keys(), guard);
     let needs_passwords = users::are_required(node.borrow().file_access(), &node.borrow().settings());
     if !needs_passwords && !configured.require_certificates() {
         tracing::warn!(
@@ -404,21 +405,6 @@ fn attach_to_process(
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::run_watchdog());
     production::start_socket_tasks(net, node, config.net.io_threads_max.into());
-    Ok(())
-}
-
-/// Reloads users, access rules, certificates, tokens, limits, bridges, alert destinations and logging
-/// options on SIGHUP, and on request.
-fn reload_on_sighup<S: Stream>(
-    (args, config, options): (&ServeArgs, &Config, OptionValues),
-    listeners: &Listeners,
-    node: &SharedNode<S>,
-    keys: &TlsKeys,
-    guard: admin_api::SharedTokenChecker,
-) -> Result<(), Failure> {
-    let signal = (!simulation::is_active()).then(ReloadSignal::install).transpose();
-    let signal = signal.map_err(|error| signals_failure(&error))?;
-    config_reload::start(signal, (args, config, options), listeners, node, keys, guard);
     Ok(())
 }
 

@@ -16,15 +16,6 @@ use quorate_node::util::tasks::spawn_blocking;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The files that configure authentication and authorization.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AccessFiles {
-    /// The configuration file, from which the access rules are read.
-    pub config: Option<PathBuf>,
-    /// The password file.
-    pub passwords: Option<PathBuf>,
-}
-
 /// The result of reloading users and access rules.
 #[derive(Default)]
 pub(super) struct AccessReload {
@@ -33,13 +24,18 @@ pub(super) struct AccessReload {
     pub(super) warning: Option<String>,
 }
 
-/// Reloads users and access rules. The new ones also apply to connected clients. If either file is unusable,
-/// the error is logged and neither is applied, so that new users cannot get permissions from old rules.
-pub(super) async fn apply_access_files<S: Stream>(files: AccessFiles, node: &SharedNode<S>) -> AccessReload {
+/// Reloads the access rules from the file `config`, and the users from the file `passwords`. The new ones also
+/// apply to connected clients. If either file is unusable, the error is logged and neither is applied, so that
+/// new users cannot get permissions from old rules.
+pub(super) async fn apply_access_files<S: Stream>(
+    config: Option<PathBuf>,
+    passwords: Option<PathBuf>,
+    node: &SharedNode<S>,
+) -> AccessReload {
     // Read on the blocking pool, because the disk may be slow and the files large.
     let read = spawn_blocking(move || {
-        let rules = files.config.as_deref().map(access_rules).transpose();
-        let users = files.passwords.as_deref().map(Passwords::read).transpose();
+        let rules = config.as_deref().map(access_rules).transpose();
+        let users = passwords.as_deref().map(Passwords::read).transpose();
         (rules, users)
     });
     let mut errors = Vec::new();

@@ -88,7 +88,6 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     let admission = ConnectionLimiter::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
-        .with_client_handshakes(handshakes)
         .with_admission(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
     let listeners = match &mut mode {
