@@ -16,7 +16,6 @@ use broker_core::ids::NodeId;
 use broker_core::membership::{MemberChange, MemberChangeError};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -42,12 +41,6 @@ pub(super) struct AdminState {
     pending: BTreeMap<u64, PendingChange>,
     join_bundle: Option<JoinBundleSource>,
     member_calls: MemberCalls,
-}
-
-impl fmt::Debug for AdminState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AdminState").field("pending", &self.pending).finish_non_exhaustive()
-    }
 }
 
 #[derive(Debug)]

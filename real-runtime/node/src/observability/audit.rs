@@ -14,7 +14,6 @@ use quorate_common::escape::escape_json;
 use quorate_common::output::EXIT_TIMEOUT;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -194,12 +193,6 @@ impl AuditWriter {
         if !is_same_file && let Ok(new) = AuditWriter::open(&self.path) {
             *self = new;
         }
-    }
-}
-
-impl fmt::Debug for AuditWriter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AuditWriter").field("path", &self.path).finish_non_exhaustive()
     }
 }
 

@@ -12,7 +12,7 @@ use rustix::fd::OwnedFd;
 use rustix::time::Timespec;
 use std::collections::BTreeMap;
 use std::task::{Context, Poll, ready};
-use std::{fmt, io, net};
+use std::{io, net};
 use tokio::io::unix::AsyncFd;
 use tokio::net::TcpStream;
 
@@ -93,12 +93,6 @@ impl IdleSockets<SecureStream<TcpStream>> for EpollIdleSockets {
                 ready.clear_ready();
             }
         }
-    }
-}
-
-impl fmt::Debug for EpollIdleSockets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EpollIdleSockets").field("sockets", &self.sockets.len()).finish_non_exhaustive()
     }
 }
 
