@@ -176,13 +176,7 @@ pub(super) fn address_key(address: IpAddr) -> IpAddr {
 #[cfg(test)]
 mod tests {
     use super::{AdmissionLimits, ConnectionLimiter, Duration, EVICTION_THRESHOLD_MIN, SocketAddr};
-    use tokio::runtime::Builder;
-
-    /// Runs `test` with tokio's clock paused.
-    fn paused(test: impl Future<Output = ()>) {
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.expect("a runtime").block_on(test);
-    }
+    use crate::util::tasks::run_in_virtual_time;
 
     fn from(address: &str) -> SocketAddr {
         address.parse().expect("an address")
@@ -190,7 +184,7 @@ mod tests {
 
     #[test]
     fn connections_per_address_are_limited_and_permits_are_released() {
-        paused(async {
+        run_in_virtual_time(async {
             let admission = ConnectionLimiter::new(AdmissionLimits { per_address_max: 2, per_second_max: 0 });
             let first = admission.try_acquire(from("192.0.2.1:1")).expect("the first");
             let _second = admission.try_acquire(from("[::ffff:192.0.2.1]:2")).expect("the second");
@@ -211,7 +205,7 @@ mod tests {
 
     #[test]
     fn connect_rate_per_address_is_limited() {
-        paused(async {
+        run_in_virtual_time(async {
             let admission = ConnectionLimiter::new(AdmissionLimits { per_address_max: 0, per_second_max: 5 });
             let connect = || admission.try_acquire(from("192.0.2.1:1")).is_ok();
             assert_eq!((0..20).filter(|_| connect()).count(), 5);
@@ -224,7 +218,7 @@ mod tests {
 
     #[test]
     fn listeners_have_their_own_limit_and_idle_addresses_are_evicted() {
-        paused(async {
+        run_in_virtual_time(async {
             let admission = ConnectionLimiter::new(AdmissionLimits::default());
             let tls = admission.for_listeners(1);
             let only = tls.try_acquire(from("192.0.2.1:1")).expect("the first");

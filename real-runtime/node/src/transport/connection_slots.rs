@@ -106,14 +106,13 @@ impl ConnectionSlots {
 #[cfg(test)]
 mod tests {
     use super::{ConnectionSlots, EvictionGuard, GRACE, Instant, yield_now};
+    use crate::util::tasks::run_in_virtual_time;
     use std::future::pending;
-    use tokio::runtime::Builder;
 
     /// Opens a connection for each letter, with four slots. A letter is an address, and upper case is
     /// protected. The result has a dot for each evicted connection.
     fn survivors(connections: &str) -> String {
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.expect("a runtime").block_on(async {
+        run_in_virtual_time(async {
             let (mut slots, mut tasks, start) = (ConnectionSlots::new(4), Vec::new(), Instant::now());
             for letter in connections.bytes() {
                 let (task, protection) = (tokio::spawn(pending::<()>()), EvictionGuard::default());

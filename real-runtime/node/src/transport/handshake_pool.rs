@@ -218,6 +218,7 @@ mod tests {
         Duration, HANDSHAKES_MAX, HandshakeLimits, HandshakePool, HandshakeSlot, Listener, SocketAddr,
         client_handshakes_max, io,
     };
+    use crate::util::tasks::run_in_virtual_time;
     use std::future::pending;
     use tokio::io::{Empty, empty};
     use tokio::runtime::{Builder, LocalOptions};
@@ -244,10 +245,6 @@ mod tests {
 
     #[test]
     fn eviction_reaches_the_end_of_a_stalled_backlog_before_any_timeout() {
-        let runtime = Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build_local(LocalOptions::default());
         let handshake_timeout = Duration::from_secs(10);
         let limits = HandshakeLimits { concurrent_max: HANDSHAKES_MAX, handshake_timeout, evicts: true };
         let mut pool = HandshakePool::new(MockListener(1_024), limits);
@@ -257,7 +254,7 @@ mod tests {
                 _ => pending().await,
             }
         };
-        let first = runtime.expect("a runtime").block_on(pool.next(|_, peer, _| Ok(handshake(peer))));
+        let first = run_in_virtual_time(pool.next(|_, peer, _| Ok(handshake(peer))));
         assert_eq!(first.expect("no handshake times out").1.port(), 0);
         assert!(pool.in_progress() <= HANDSHAKES_MAX + 1);
     }

@@ -18,6 +18,8 @@ mod listener;
 pub mod proxy_protocol;
 mod read_quota;
 pub mod rebinding;
+#[cfg(test)]
+pub(crate) mod recording;
 mod secure_net;
 mod simulated;
 mod stream;

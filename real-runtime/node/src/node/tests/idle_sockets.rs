@@ -1,6 +1,6 @@
 //! Tests the parking of idle sockets with a mock `IdleSockets`.
 
-use super::{Fixture, LONG, connect};
+use super::{Fixture, LONG, connect, receive};
 use crate::node::{IdleSockets, ParkOutcome, ParkingTask};
 use crate::util::tasks::run_in_virtual_time;
 use broker_core::ids::ConnId;
@@ -11,7 +11,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::time::{sleep, timeout};
 
 #[derive(Clone, Default)]
@@ -77,18 +77,12 @@ fn idle_client_is_parked_and_unparked_on_read_or_write() {
             drawer.has(&[1, 2]).await;
             first.write_all(b"a").await.expect("the buffer has space");
             drawer.tell_readable(ConnId(1));
-            timeout(LONG, first.read_exact(&mut received))
-                .await
-                .expect("no timeout")
-                .expect("the bytes arrive");
+            receive(&mut first, &mut received).await;
             assert_eq!((&received, fixture.node.borrow().connections()), (b"a", 2));
             drawer.has(&[1, 2]).await;
             second.write_all(b"b").await.expect("the buffer has space");
             drawer.tell_readable(ConnId(2));
-            timeout(LONG, first.read_exact(&mut received))
-                .await
-                .expect("no timeout")
-                .expect("the bytes arrive");
+            receive(&mut first, &mut received).await;
             assert_eq!(&received, b"b");
         }
         drawer.has(&[1, 2]).await;
@@ -107,7 +101,7 @@ fn active_client_is_never_parked() {
         let mut near = connect(&fixture, 100);
         for _ in 0..1_000 {
             near.write_all(b"x").await.expect("the buffer has space");
-            timeout(LONG, near.read_exact(&mut [0])).await.expect("no timeout").expect("the bytes arrive");
+            receive(&mut near, &mut [0]).await;
             assert!(drawer.0.borrow().streams.is_empty());
             sleep(Duration::from_millis(40)).await;
         }

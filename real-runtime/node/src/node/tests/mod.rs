@@ -6,6 +6,7 @@ mod offload;
 use super::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode, TurnTask};
 use crate::auth::{AnonymousAuth, PasswordAuth, Passwords};
 use crate::storage::{Storage, StorageError, WriteCompletions};
+use crate::transport::recording::RecordingStream;
 use crate::util::clock::Clock;
 use crate::util::tasks::run;
 use broker_core::auth::{Credentials, Decision, Password};
@@ -17,14 +18,12 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::Duration;
-use tokio::io::{
-    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf, duplex,
-};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 const LONG: Duration = Duration::from_secs(10);
@@ -173,7 +172,7 @@ impl<S: crate::transport::Stream> Fixture<S> {
                 close_timeout: CLOSE_TIMEOUT,
             },
         });
-        let turns = tokio::task::spawn_local(TurnTask::new(node.clone()));
+        let turns = spawn_local(TurnTask::new(node.clone()));
         Fixture { node, observed, disk, turns }
     }
 
@@ -197,6 +196,11 @@ fn connect(fixture: &Fixture<DuplexStream>, capacity: usize) -> DuplexStream {
     let (near, far) = duplex(capacity);
     assert!(fixture.open(far));
     near
+}
+
+/// Fills `buffer` from `stream`, within the timeout.
+async fn receive(stream: &mut (impl AsyncRead + Unpin), buffer: &mut [u8]) {
+    timeout(LONG, stream.read_exact(buffer)).await.expect("no timeout").expect("the bytes arrive");
 }
 
 fn echo(_: Instant, input: &Input, out: &mut Vec<Output>) {
@@ -224,64 +228,13 @@ fn echoed_bytes_are_intact_and_reported_as_sent() {
         let data: Vec<u8> = (0..100_000_u32).map(|i| i.to_le_bytes()[0]).collect();
         let expected = data.clone();
         let (mut reading, mut writing) = tokio::io::split(near);
-        let writer =
-            tokio::task::spawn_local(
-                async move { writing.write_all(&data).await.expect("the write succeeds") },
-            );
+        let writer = spawn_local(async move { writing.write_all(&data).await.expect("the write succeeds") });
         let mut echoed = vec![0; expected.len()];
-        timeout(LONG, reading.read_exact(&mut echoed)).await.expect("no timeout").expect("echoed");
+        receive(&mut reading, &mut echoed).await;
         writer.await.expect("all was written");
         assert_eq!(echoed, expected);
         fixture.until("all bytes are reported as sent", |observed| observed.sent == expected.len()).await;
     });
-}
-
-/// Counts the writes to a stream.
-struct CountingStream {
-    inner: DuplexStream,
-    writes: Rc<RefCell<usize>>,
-}
-
-impl AsyncRead for CountingStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for CountingStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<std::io::Result<usize>> {
-        *self.writes.borrow_mut() += 1;
-        Pin::new(&mut self.inner).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[std::io::IoSlice<'_>],
-    ) -> Poll<std::io::Result<usize>> {
-        *self.writes.borrow_mut() += 1;
-        Pin::new(&mut self.inner).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(context)
-    }
 }
 
 #[test]
@@ -297,11 +250,11 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
                 }
             }
         });
-        let writes = Rc::new(RefCell::new(0));
+        let writes = Rc::new(RefCell::new(Vec::new()));
         let mut near = Vec::new();
         for _ in 0..20 {
             let (ours, theirs) = duplex(1_000);
-            assert!(fixture.open(CountingStream { inner: theirs, writes: writes.clone() }));
+            assert!(fixture.open(RecordingStream { inner: theirs, writes: writes.clone() }));
             near.push(ours);
         }
         fixture
@@ -315,12 +268,9 @@ fn concurrent_input_is_batched_into_one_write_per_client() {
         }
         let mut received = [0; 40];
         for stream in &mut near {
-            timeout(LONG, stream.read_exact(&mut received))
-                .await
-                .expect("no timeout")
-                .expect("the bytes arrive");
+            receive(stream, &mut received).await;
         }
-        assert_eq!(*writes.borrow(), 20, "one write for each of the 20 clients");
+        assert_eq!(writes.borrow().len(), 20, "one write for each of the 20 clients");
         let turns = fixture.observed.borrow().turns - turns_before;
         assert!(turns <= 2, "{turns} turns: expected one to write and one for `ClientSent`");
     });
@@ -340,7 +290,7 @@ fn full_outbox_pauses_reading() {
         );
         // Reading resumes once the client drains its outbox.
         let mut sink = vec![0; 5_000];
-        timeout(LONG, near.read_exact(&mut sink)).await.expect("no timeout").expect("echoed");
+        receive(&mut near, &mut sink).await;
         fixture.until("more is read", |observed| observed.received > received).await;
     });
 }

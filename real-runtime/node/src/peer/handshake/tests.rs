@@ -3,16 +3,12 @@ use super::{
     ANY_NODE, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, accept, dial,
 };
 use crate::peer::hello::{Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message};
+use crate::transport::recording::RecordingStream;
 use broker_core::ids::NodeId;
 use futures_util::future::join;
 use std::future::Future;
-use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{
-    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf, duplex,
-};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::timeout;
 
 const LONG: Duration = Duration::from_secs(10);
@@ -205,51 +201,13 @@ fn guessed_and_reflected_proofs_are_refused() {
 /// Runs a successful handshake and returns all bytes that the dialler sent.
 async fn recorded_handshake(nonces: (Nonce, Nonce)) -> Vec<u8> {
     let (near, mut far) = duplex(BUFFER_BYTES);
-    let mut near = RecordingStream { inner: near, said: Vec::new() };
+    let mut near = RecordingStream { inner: near, writes: Default::default() };
     let (one, two) = (member(1), member(2));
     let outcomes =
         join(dial(&mut near, &one, NodeId(2), nonces.0, 0), accept(&mut far, &two, nonces.1, |_| Some(0)));
     let (dialler, acceptor) = outcomes.await;
     assert!(dialler.is_ok() && acceptor.is_ok(), "{dialler:?}, {acceptor:?}");
-    near.said
-}
-
-/// A stream that records everything written to it.
-struct RecordingStream {
-    inner: DuplexStream,
-    said: Vec<u8>,
-}
-
-impl AsyncRead for RecordingStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for RecordingStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.inner).poll_write(context, bytes);
-        if let Poll::Ready(Ok(count)) = &written {
-            self.said.extend_from_slice(&bytes[..*count]);
-        }
-        written
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(context)
-    }
+    near.writes.take().concat()
 }
 
 /// Replays recorded handshake bytes to member 2.
