@@ -38,11 +38,11 @@ fn added_member_is_dialled_and_removed_member_is_disconnected() {
         two.until_up(1, 1).await;
         name(&one, 2, &[(1, port(1))]);
         one.say(2, &[Bytes::from_static(b"you have left")]);
-        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
+        two.until_down(1).await;
         let expected =
             [CoreInput::Up(1), CoreInput::Frame(1, Bytes::from_static(b"you have left")), CoreInput::Down(1)];
         assert_eq!(two.notifications(), expected, "a removed member receives the last frame");
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+        one.until_down(2).await;
         one.say(2, &[Bytes::from_static(b"late")]);
         let mut line = net.connect(addresses(1)[&NodeId(1)]).await.expect("the listener accepts");
         let refused = dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await;
@@ -57,8 +57,8 @@ fn removed_node_closes_all_links() {
         let net = MemoryNet::default();
         let (one, two) = super::pair(&net).await;
         name(&one, 3, &[(2, port(2))]);
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
-        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
+        one.until_down(2).await;
+        two.until_down(1).await;
         assert!(one.node.borrow().peers.has_left && one.node.borrow().peers.members.is_empty());
     });
 }
@@ -77,7 +77,7 @@ fn latest_address_is_dialled_unless_overridden_by_configuration() {
         // Member 2 ignores the wrong address of member 1, because its configuration overrides it.
         name(&two, 2, &[(1, port(9)), (2, port(9))]);
         name(&one, 3, &[(1, port(1)), (2, port(9))]);
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+        one.until_down(2).await;
         name(&one, 4, &[(1, port(1)), (2, 7_100)]);
         one.until_up(2, 2).await;
         two.until_up(1, 2).await;

@@ -25,9 +25,7 @@ use memory::{MemoryNet, MemoryStream};
 use quorate_common::secret::Secret;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,6 +159,10 @@ impl<S: Stream> TestMember<S> {
     async fn until_up(&self, with: u32, times: usize) {
         self.until("up", |notifications| count(notifications, &CoreInput::Up(with)) >= times).await;
     }
+
+    async fn until_down(&self, with: u32) {
+        self.until("down", |notifications| notifications.contains(&CoreInput::Down(with))).await;
+    }
 }
 
 fn count(notifications: &[CoreInput], what: &CoreInput) -> usize {
@@ -186,6 +188,20 @@ async fn pair(net: &MemoryNet) -> (TestMember<MemoryStream>, TestMember<MemorySt
     one.until_up(2, 1).await;
     two.until_up(1, 1).await;
     (one, two)
+}
+
+/// Dials member 1 as member 2.
+async fn dial_one(net: &MemoryNet) -> MemoryStream {
+    let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
+    dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
+    line
+}
+
+/// Accepts the next connection from member 1 and completes its handshake as member 2.
+async fn answer_one(listener: &mut impl Listener<Stream = MemoryStream>) -> MemoryStream {
+    let (mut line, _) = timeout(LONG, listener.accept()).await.expect("no timeout").expect("the node dials");
+    accept(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
+    line
 }
 
 /// Frames of various sizes, each filled with its index.
@@ -235,8 +251,8 @@ fn broken_connection_takes_the_link_down_and_members_reconnect() {
         let (one, two) = pair(&net).await;
         let way = net.way_to(2);
         way.set(&way.cut, true);
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
-        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
+        one.until_down(2).await;
+        two.until_down(1).await;
         one.say(2, &frames());
         way.set(&way.cut, false);
         one.until_up(2, 2).await;
@@ -263,8 +279,8 @@ fn unresponsive_member_times_out_but_idle_member_does_not() {
         let way = net.way_to(1);
         way.set(&way.muted, true);
         // No connection was closed, so only the timeout can detect the failure.
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
-        two.until("down", |notifications| notifications.contains(&CoreInput::Down(1))).await;
+        one.until_down(2).await;
+        two.until_down(1).await;
     });
 }
 
@@ -280,7 +296,7 @@ fn full_send_queue_closes_the_link() {
         sleep(Duration::from_millis(20)).await;
         assert_eq!(one.notifications(), [CoreInput::Up(2)], "three frames fit in the queue");
         one.say(2, &vec![frame; 2]);
-        one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+        one.until_down(2).await;
         way.set(&way.clogged, false);
         one.until_up(2, 2).await;
     });
@@ -317,17 +333,13 @@ fn closed_link_is_detected_during_storage_backpressure() {
         run_in_virtual_time(async {
             let net = MemoryNet::default();
             let (one, two) = pair(&net).await;
-            let behind = if behind == 1 { &one } else { &two };
+            let (behind, other) = if behind == 1 { (&one, &two) } else { (&two, &one) };
             behind.disk.0.borrow_mut().full = true;
             let begun = tokio::time::Instant::now();
             for way in [1, 2].map(|to| net.way_to(to)) {
                 way.set(&way.cut, true);
             }
-            behind
-                .until("down", |notifications| {
-                    notifications.iter().any(|notifications| matches!(notifications, CoreInput::Down(_)))
-                })
-                .await;
+            behind.until_down(other.number).await;
             // The close must be detected by a read. Waiting for a keep-alive write to fail would
             // take a second.
             assert!(begun.elapsed() < Duration::from_millis(100), "after {:?}", begun.elapsed());
@@ -393,47 +405,27 @@ fn both_directions_share_the_lower_nodes_connection_if_supported() {
     }
 }
 
-/// A protocol violation by a member. Takes the connection that the member dialled and the one that
-/// the node under test dialled.
-type ProtocolViolation =
-    fn(MemoryStream, MemoryStream) -> Pin<Box<dyn Future<Output = (MemoryStream, Option<MemoryStream>)>>>;
-
 #[test]
 fn protocol_violation_closes_the_link() {
-    let too_long: ProtocolViolation = |mut dialled, other| {
-        Box::pin(async {
-            let claim = u32::try_from(FRAME_BYTES_MAX + 1).expect("32 bits").to_le_bytes();
-            dialled.write_all(&claim).await.expect("the buffer has space");
-            (other, Some(dialled))
-        })
-    };
-    let speaks: ProtocolViolation = |dialled, mut other| {
-        Box::pin(async {
-            other.write_all(b"x").await.expect("the buffer has space");
-            (other, Some(dialled))
-        })
-    };
-    let half_a_frame: ProtocolViolation = |mut dialled, other| {
-        Box::pin(async {
-            dialled.write_all(b"\x09\0\0\0half").await.expect("the buffer has space");
-            drop(dialled);
-            (other, None)
-        })
-    };
-    for misdeed in [too_long, speaks, half_a_frame] {
+    let too_long = u32::try_from(FRAME_BYTES_MAX + 1).expect("32 bits").to_le_bytes();
+    // The bytes that member 2 sends, whether on the connection that it dialled, and whether it then closes that.
+    for (bytes, on_dialled, closes) in
+        [(&too_long[..], true, false), (&b"x"[..], false, false), (&b"\x09\0\0\0half"[..], true, true)]
+    {
         run(async {
             let net = MemoryNet::default();
             let one = TestMember::start(&net, 1, 1, &addresses(2)).await;
             let mut listener = net.bind(addresses(2)[&NodeId(2)]).await.expect("the address is free");
-            let (mut other, _) = listener.accept().await.expect("the node dials");
-            accept(&mut other, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
-            let mut dialled = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
-            dial(&mut dialled, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
+            let mut accepted = answer_one(&mut listener).await;
+            let mut dialled = dial_one(&net).await;
             one.until_up(2, 1).await;
-            let kept_open = misdeed(dialled, other).await;
-            one.until("down", |notifications| notifications.contains(&CoreInput::Down(2))).await;
+            let line = if on_dialled { &mut dialled } else { &mut accepted };
+            line.write_all(bytes).await.expect("the buffer has space");
+            if closes {
+                drop(dialled);
+            }
+            one.until_down(2).await;
             assert_eq!(one.notifications(), [CoreInput::Up(2), CoreInput::Down(2)]);
-            drop(kept_open);
         });
     }
 }

@@ -1,28 +1,13 @@
 //! Tests connections whose counterpart in the other direction is missing. The test plays member 2.
 
 use super::memory::{MemoryNet, MemoryStream};
-use super::{CoreInput, LONG, TestMember, addresses, identity, run_in_virtual_time};
+use super::{CoreInput, LONG, TestMember, addresses, answer_one, dial_one, run_in_virtual_time};
 use crate::peer::frames::read_frame;
-use crate::peer::handshake::{accept, dial};
-use crate::transport::{Listener, Net as _};
+use crate::transport::Net as _;
 use broker_core::ids::NodeId;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
-
-/// Dials member 1.
-async fn dial_one(net: &MemoryNet) -> MemoryStream {
-    let mut line = net.connect(addresses(2)[&NodeId(1)]).await.expect("the listener accepts");
-    dial(&mut line, &identity(2, 1), NodeId(1), [0; 32], 0).await.expect("a member");
-    line
-}
-
-/// Accepts the next connection from member 1 and completes its handshake.
-async fn answer_one(listener: &mut impl Listener<Stream = MemoryStream>) -> MemoryStream {
-    let (mut line, _) = timeout(LONG, listener.accept()).await.expect("no timeout").expect("the node dials");
-    accept(&mut line, &identity(2, 1), [1; 32], |_| Some(0)).await.expect("a member");
-    line
-}
 
 /// Waits until member 1 closes `line`.
 async fn until_closed(line: &mut MemoryStream) {
