@@ -5,9 +5,9 @@
 
 #[doc(inline)]
 pub use quorate_common::config::{
-    AclAccess, AclAction, AclRule, AdmissionLimits, AlertOptions, ArchitectureOption, AreaLevels,
-    AuthOptions, ClusterOptions, Config, ConfigSource, DiscoveryMethod, DurabilityOption, InvalidOption,
-    IpNetwork, LOG_AREAS, LogFormat, LogLevel, LogOptions, MONITORING_PORT, MemberOption, MonitoringOptions,
-    NetOptions, ParseDiscoveryError, ParseNetworkError, ProtectionOptions, ProxyOptions, StorageOptions,
-    TlsOptions, WebSocketOptions, markdown, template, template_in,
+    AclAccess, AclAction, AclRule, AdmissionLimits, AlertOptions, ArchitectureOption, AuthOptions,
+    ClusterOptions, Config, ConfigSource, DiscoveryMethod, DurabilityOption, InvalidOption, IpNetwork,
+    LOG_AREAS, LogFormat, LogLevel, LogOptions, MONITORING_PORT, MemberOption, MonitoringOptions, NetOptions,
+    ParseDiscoveryError, ParseNetworkError, ProtectionOptions, ProxyOptions, StorageOptions, TlsOptions,
+    WebSocketOptions, markdown, template, template_in,
 };

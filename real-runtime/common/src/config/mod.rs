@@ -46,7 +46,7 @@ pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
 pub(crate) use sections::limits::deserialize as deserialize_limits;
 pub use sections::listener::{AuthMethod, ListenerOptions, ListenerProtocol, LoginPolicy};
-pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
+pub use sections::log::{LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use sections::net::NetOptions;
 pub use sections::notifications::{EmailOptions, SmtpEncryption};

@@ -143,7 +143,7 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
             Durability::Async => DurabilityOption::Async,
         },
         sys_interval_s: spec.report_every_ms.map_or(0, |ms| u32::try_from(ms / 1_000).unwrap_or(u32::MAX)),
-        log: LogOptions { level: LogLevel::Debug, format: LogFormat::Json },
+        log: LogOptions { level: LogLevel::DEBUG, format: LogFormat::Json },
         net: NetOptions { shutdown_timeout_ms: SHUTDOWN_TIMEOUT_MS, ..NetOptions::default() },
         storage: StorageOptions {
             segment_bytes: spec.segment_bytes,

@@ -30,29 +30,9 @@ section! {
 
 /// The value of `log.level`: a default level with optional per-area overrides, such as
 /// `info,peers=debug`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "String")]
-pub enum LogLevel {
-    /// Logging is disabled.
-    Off,
-    /// Serious failures, including those that stop the broker.
-    Error,
-    /// Problems that an operator should investigate.
-    Warn,
-    /// Also logs node startup, shutdown and refused clients.
-    #[default]
-    Info,
-    /// Also logs every connection and every message that was not delivered.
-    Debug,
-    /// Also logs every disk write.
-    Trace,
-    /// A default level with per-area overrides.
-    ByArea(AreaLevels),
-}
-
-/// A default log level with per-area overrides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AreaLevels {
+pub struct LogLevel {
     rest: LevelFilter,
     /// The overrides, indexed like [`LOG_AREAS`].
     areas: [Option<LevelFilter>; LOG_AREAS.len()],
@@ -69,16 +49,29 @@ pub enum LogFormat {
     Json,
 }
 
-const LEVELS: [(&str, LogLevel, LevelFilter); 6] = [
-    ("off", LogLevel::Off, LevelFilter::OFF),
-    ("error", LogLevel::Error, LevelFilter::ERROR),
-    ("warn", LogLevel::Warn, LevelFilter::WARN),
-    ("info", LogLevel::Info, LevelFilter::INFO),
-    ("debug", LogLevel::Debug, LevelFilter::DEBUG),
-    ("trace", LogLevel::Trace, LevelFilter::TRACE),
+const LEVELS: [LevelFilter; 6] = [
+    LevelFilter::OFF,
+    LevelFilter::ERROR,
+    LevelFilter::WARN,
+    LevelFilter::INFO,
+    LevelFilter::DEBUG,
+    LevelFilter::TRACE,
 ];
 
+impl Default for LogLevel {
+    fn default() -> Self {
+        LogLevel::all(LevelFilter::INFO)
+    }
+}
+
 impl LogLevel {
+    /// Logs every connection and every message that was not delivered.
+    pub const DEBUG: Self = LogLevel::all(LevelFilter::DEBUG);
+
+    const fn all(level: LevelFilter) -> Self {
+        LogLevel { rest: level, areas: [None; LOG_AREAS.len()] }
+    }
+
     /// Parses a value of `log.level`.
     pub(crate) fn parse(text: &str) -> Result<Self, ParseLogLevelError> {
         let (mut rest, mut areas) = (None, [None; LOG_AREAS.len()]);
@@ -91,32 +84,17 @@ impl LogLevel {
                 return Err(ParseLogLevelError::Duplicate(part.to_owned()));
             }
         }
-        let rest = rest.unwrap_or(LevelFilter::INFO);
-        let plain = LEVELS.into_iter().find(|(_, _, filter)| *filter == rest).map(|(_, level, _)| level);
-        Ok(match plain {
-            Some(plain) if areas.iter().all(Option::is_none) => plain,
-            _ => LogLevel::ByArea(AreaLevels { rest, areas }),
-        })
+        Ok(LogLevel { rest: rest.unwrap_or(LevelFilter::INFO), areas })
     }
 
     /// The default log level, which applies to the log areas that have no level of their own.
     pub fn rest(self) -> LevelFilter {
-        match self {
-            LogLevel::ByArea(levels) => levels.rest,
-            plain => {
-                let known = LEVELS.into_iter().find(|(_, level, _)| *level == plain);
-                known.expect("LEVELS lists every plain level").2
-            }
-        }
+        self.rest
     }
 
     /// The areas that have an override, with their levels.
     pub fn areas(self) -> impl Iterator<Item = (&'static str, LevelFilter)> {
-        let areas = match self {
-            LogLevel::ByArea(levels) => levels.areas,
-            _ => Default::default(),
-        };
-        LOG_AREAS.into_iter().zip(areas).filter_map(|(area, level)| Some((area, level?)))
+        LOG_AREAS.into_iter().zip(self.areas).filter_map(|(area, level)| Some((area, level?)))
     }
 }
 
@@ -126,7 +104,7 @@ pub(crate) enum ParseLogLevelError {
     #[error(
         "`{0}` is not a log level; the levels are {levels}, and an area can have its own, as in \
          \"info,peers=debug\"",
-        levels = LEVELS.map(|level| level.0).join(", ")
+        levels = LEVELS.map(|level| level.to_string()).join(", ")
     )]
     UnknownLevel(String),
     #[error("`{0}` is not a log area; the areas are {areas}", areas = LOG_AREAS.join(", "))]
@@ -138,8 +116,8 @@ pub(crate) enum ParseLogLevelError {
 }
 
 fn level(name: &str) -> Result<LevelFilter, ParseLogLevelError> {
-    let known = LEVELS.into_iter().find(|(known, ..)| *known == name);
-    known.map(|(.., filter)| filter).ok_or_else(|| ParseLogLevelError::UnknownLevel(name.to_owned()))
+    let known = LEVELS.into_iter().find(|known| known.to_string() == name);
+    known.ok_or_else(|| ParseLogLevelError::UnknownLevel(name.to_owned()))
 }
 
 fn area_index(area: &str) -> Result<usize, ParseLogLevelError> {
@@ -161,10 +139,8 @@ impl From<LogLevel> for String {
 
 impl fmt::Display for LogLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name =
-            |filter| LEVELS.into_iter().find(|(.., known)| *known == filter).map_or("", |(name, ..)| name);
-        f.write_str(name(self.rest()))?;
-        self.areas().try_for_each(|(area, level)| write!(f, ",{area}={}", name(level)))
+        write!(f, "{}", self.rest)?;
+        self.areas().try_for_each(|(area, level)| write!(f, ",{area}={level}"))
     }
 }
 
@@ -175,7 +151,7 @@ mod tests {
     #[test]
     fn parses_default_and_per_area_levels() {
         let read = |text: &str| LogLevel::parse(text);
-        assert_eq!(read("warn"), Ok(LogLevel::Warn));
+        assert_eq!(read("warn"), Ok(LogLevel::all(LevelFilter::WARN)));
         let peers = read("info,peers=debug").expect("a level");
         assert_eq!(
             (peers.rest(), peers.areas().collect()),
