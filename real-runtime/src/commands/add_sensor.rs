@@ -13,8 +13,9 @@ use broker_core::{TopicFilter, TopicName};
 use clap::Args;
 use quorate_common::admin_types::archive::ArchiveStatus;
 use quorate_common::admin_types::v1::access::{
-    AclTest, AclTestQuery, NewRule, RuleAccess, RuleAction, SettingsChanged, UserPage, UserPassword,
+    AclTest, AclTestQuery, NewRule, SettingsChanged, UserPage, UserPassword,
 };
+use quorate_common::config::{AclAccess, AclAction};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::auth::new_password;
@@ -115,7 +116,7 @@ pub(super) fn execute(options: &AddSensorOptions) -> Result<(), Failure> {
     }
     if needs_rule {
         let (user, filter) = (Some(name.clone()), format!("lab/{name}/#"));
-        let (access, action) = (RuleAccess::Allow, RuleAction::All);
+        let (access, action) = (AclAccess::Allow, AclAction::All);
         let rule = NewRule { user, anonymous: None, client: None, access, action, filter, position: Some(1) };
         api.post::<SettingsChanged>("/acl", &rule)?;
         print_line(&format!("added a rule that lets {name} use {}", rule.filter))?;

@@ -2,9 +2,8 @@
 
 use super::report::{report, warn};
 use crate::commands::admin::api::{ApiClient, with_query};
-use quorate_common::admin_types::v1::access::{
-    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction,
-};
+use quorate_common::admin_types::v1::access::{AclDecision, AclTest, AclTestQuery, NewRule, Rule};
+use quorate_common::config::{AclAccess, AclAction};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::filter_sets::intersect;
@@ -45,11 +44,11 @@ impl RecorderIdentity<'_> {
             let mut position = decision.rule.and_then(|rule| rule.id.and(Some(rule.position)));
             for (rule, topics) in self.denials(api, filter)? {
                 if rule.id.is_none() || position.is_some_and(|position| rule.position >= position) {
-                    self.add(api, RuleAccess::Deny, &topics, position)?;
+                    self.add(api, AclAccess::Deny, &topics, position)?;
                     position = position.map(|position| position + 1);
                 }
             }
-            self.add(api, RuleAccess::Allow, filter, position)?;
+            self.add(api, AclAccess::Allow, filter, position)?;
         }
         // The broker accepts a filter even if a rule denies some of its topics.
         for filter in self.filters {
@@ -65,10 +64,8 @@ impl RecorderIdentity<'_> {
     fn denials(&self, api: &mut ApiClient, filter: &str) -> Result<Vec<(Rule, String)>, Failure> {
         let mut denials = Vec::new();
         for rule in api.list::<Rule>("/acl", None)?.items {
-            if !matches!(
-                (rule.access, rule.action),
-                (RuleAccess::Deny, RuleAction::Subscribe | RuleAction::All)
-            ) || is_default(&rule)
+            if !matches!((rule.access, rule.action), (AclAccess::Deny, AclAction::Subscribe | AclAction::All))
+                || is_default(&rule)
             {
                 continue;
             }
@@ -88,21 +85,21 @@ impl RecorderIdentity<'_> {
     fn add(
         &self,
         api: &mut ApiClient,
-        access: RuleAccess,
+        access: AclAccess,
         filter: &str,
         position: Option<usize>,
     ) -> Result<(), Failure> {
         let name = self.user.unwrap_or(self.client_id);
         let change = match access {
-            RuleAccess::Allow => format!("added a rule that lets {name} subscribe to {filter}"),
-            RuleAccess::Deny => format!("added a rule that keeps {filter} denied to {name}"),
+            AclAccess::Allow => format!("added a rule that lets {name} subscribe to {filter}"),
+            AclAccess::Deny => format!("added a rule that keeps {filter} denied to {name}"),
         };
         let rule = NewRule {
             user: self.user.map(str::to_owned),
             anonymous: None,
             client: self.user.is_none().then(|| self.client_id.to_owned()),
             access,
-            action: RuleAction::Subscribe,
+            action: AclAction::Subscribe,
             filter: filter.to_owned(),
             position,
         };

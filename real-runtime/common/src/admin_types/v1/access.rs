@@ -2,6 +2,7 @@
 
 use super::List;
 use super::devices::DeviceEvent;
+use crate::config::{AclAccess, AclAction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -121,23 +122,6 @@ pub struct UserQuery {
     pub name: String,
 }
 
-/// Whether a rule allows or denies.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum RuleAccess {
-    Allow,
-    Deny,
-}
-
-/// The operations that a rule applies to.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum RuleAction {
-    Publish,
-    Subscribe,
-    All,
-}
-
 /// An access rule to add, with the fields of an `[[acl]]` table.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -148,8 +132,8 @@ pub struct NewRule {
     pub anonymous: Option<bool>,
     /// The client identifiers that the rule applies to; `*` matches any text.
     pub client: Option<String>,
-    pub access: RuleAccess,
-    pub action: RuleAction,
+    pub access: AclAccess,
+    pub action: AclAction,
     /// The topic filter. `%c` expands to the client identifier and `%u` to the user name.
     pub filter: String,
     /// The position among the replicated rules, from 1. By default, after the last one.
@@ -168,8 +152,8 @@ pub struct Rule {
     /// Whether the rule applies only to clients without a user name.
     pub anonymous: bool,
     pub client: Option<String>,
-    pub access: RuleAccess,
-    pub action: RuleAction,
+    pub access: AclAccess,
+    pub action: AclAction,
     pub filter: String,
 }
 
@@ -179,7 +163,7 @@ pub struct RulePage {
     #[serde(flatten)]
     pub list: List<Rule>,
     /// The decision if no rule matches. Adding the first rule changes it to `deny` permanently.
-    pub default: RuleAccess,
+    pub default: AclAccess,
 }
 
 /// Selects a replicated rule.

@@ -12,6 +12,7 @@ use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::internal::topic::name::TopicError;
 use bytestring::ByteString;
 use namespaces::{has_placeholder, invaded_rule};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -47,8 +48,8 @@ section! {
     /// everything is allowed. A will counts as a publish. The rules are reloaded on SIGHUP and also
     /// apply to connected clients.
     ///
-    /// This is the serialized form of an [`AclRule`]. It is a separate type because adding an
-    /// `anonymous` field to the public `AclRule` would break code that constructs it.
+    /// This is the serialized form of an [`AclRule`]. It has `anonymous` in place of the
+    /// [`ANONYMOUS`] user.
     #[derive(Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]
     struct AclTable {
@@ -115,25 +116,22 @@ impl From<AclRule> for AclTable {
     }
 }
 
-/// The `access` value of a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Whether a rule allows or denies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "RuleAccess")]
 pub enum AclAccess {
-    /// The action is allowed.
     Allow,
-    /// The action is denied.
     Deny,
 }
 
-/// The `action` value of a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The operations that a rule applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "RuleAction")]
 pub enum AclAction {
-    /// Publishing messages.
     Publish,
-    /// Subscribing and receiving messages.
     Subscribe,
-    /// Both publishing and subscribing.
     All,
 }
 

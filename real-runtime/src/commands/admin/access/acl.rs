@@ -7,8 +7,9 @@ use crate::commands::admin::render::{fields, print_result, table};
 use crate::commands::args::one_of;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{
-    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, SettingsChanged,
+    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RulePage, SettingsChanged,
 };
+use quorate_common::config::{AclAccess, AclAction};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::output::write_stderr;
@@ -40,17 +41,17 @@ enum AclCommand {
     Test(TestOptions),
 }
 
-const ACTIONS: [(&str, RuleAction); 3] =
-    [("publish", RuleAction::Publish), ("subscribe", RuleAction::Subscribe), ("all", RuleAction::All)];
+const ACTIONS: [(&str, AclAction); 3] =
+    [("publish", AclAction::Publish), ("subscribe", AclAction::Subscribe), ("all", AclAction::All)];
 
 #[derive(Args)]
 struct AddOptions {
     /// The decision
-    #[arg(value_parser = one_of([("allow", RuleAccess::Allow), ("deny", RuleAccess::Deny)]))]
-    access: RuleAccess,
+    #[arg(value_parser = one_of([("allow", AclAccess::Allow), ("deny", AclAccess::Deny)]))]
+    access: AclAccess,
     /// The operation
     #[arg(value_parser = one_of(ACTIONS))]
-    action: RuleAction,
+    action: AclAction,
     /// The topic filter; %u is the user name, %c the client identifier
     filter: String,
     /// Only for these user names; * matches any text
@@ -113,7 +114,7 @@ fn add(api: &mut ApiClient, admin: &AdminOptions, options: &AddOptions) -> Resul
         filter: options.filter.clone(),
         position: options.position,
     };
-    if matches!(api.get::<RulePage>("/acl?limit=1")?.default, RuleAccess::Allow) {
+    if matches!(api.get::<RulePage>("/acl?limit=1")?.default, AclAccess::Allow) {
         options
             .confirmation
             .ask("add the first rule, and from then on deny all access that no rule allows")?;

@@ -12,10 +12,9 @@ use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::PageQuery;
 use quorate_common::admin_types::v1::access::{
-    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, RuleQuery,
-    SettingSource,
+    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RulePage, RuleQuery, SettingSource,
 };
-use quorate_common::config::{self, ANONYMOUS, AclAccess, AclAction, AclRule};
+use quorate_common::config::{self, ANONYMOUS, AclAccess, AclRule};
 use quorate_node::access::bans::BanIndex;
 use quorate_node::access::rules::{self, RuleList};
 use quorate_node::access::{FileUsersAndRules, users};
@@ -38,7 +37,7 @@ pub(in crate::admin_api::v1) async fn list(
             search.includes(rule.user.iter().chain(&rule.client).chain([&rule.filter]).map(String::as_str))
         })
         .collect();
-    let default = if node.has_rules() { RuleAccess::Deny } else { RuleAccess::Allow };
+    let default = if node.has_rules() { AclAccess::Deny } else { AclAccess::Allow };
     Ok(Json(RulePage { list: pager.page(rules, |rule: &Rule| rule.position), default }))
 }
 
@@ -197,15 +196,8 @@ fn describe(rule: AclRule, id: Option<u64>, position: usize) -> Rule {
         user: rule.user.filter(|_| !anonymous),
         anonymous,
         client: rule.client,
-        access: match rule.access {
-            AclAccess::Allow => RuleAccess::Allow,
-            AclAccess::Deny => RuleAccess::Deny,
-        },
-        action: match rule.action {
-            AclAction::Publish => RuleAction::Publish,
-            AclAction::Subscribe => RuleAction::Subscribe,
-            AclAction::All => RuleAction::All,
-        },
+        access: rule.access,
+        action: rule.action,
         filter: rule.filter,
     }
 }
