@@ -6,40 +6,29 @@ use crate::output::write_stderr;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    kind: FailureKind,
+    status: u8,
     message: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FailureKind {
-    Usage,
-    Run,
-    Partial,
 }
 
 impl Failure {
     /// An invalid command line or configuration: exit status 2.
     pub fn usage(message: impl Into<String>) -> Self {
-        Failure { kind: FailureKind::Usage, message: message.into() }
+        Failure { status: 2, message: message.into() }
     }
 
     /// A failure caused by the host, the data or the network: exit status 1.
     pub fn run(message: impl Into<String>) -> Self {
-        Failure { kind: FailureKind::Run, message: message.into() }
+        Failure { status: 1, message: message.into() }
     }
 
     /// A failure after which a part of the result is usable: exit status 3.
     pub fn partial(message: impl Into<String>) -> Self {
-        Failure { kind: FailureKind::Partial, message: message.into() }
+        Failure { status: 3, message: message.into() }
     }
 
     /// The exit status of the process.
     pub fn status(&self) -> u8 {
-        match self.kind {
-            FailureKind::Usage => 2,
-            FailureKind::Run => 1,
-            FailureKind::Partial => 3,
-        }
+        self.status
     }
 
     /// Writes the message to standard error and exits the process.
