@@ -54,7 +54,7 @@ fn check_bridges(config: &Config) -> Result<(), InvalidOption> {
     let is_federated = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some());
     if is_federated && !config.bridge.is_empty() {
         let message = "a federated architecture cannot run bridges; use the default `cluster.architecture`";
-        return Err(invalid("bridge", message.to_owned()));
+        return Err(invalid("bridge", message));
     }
     bridge_configs(&config.bridge, &config.limits).map(drop)
 }
@@ -84,7 +84,7 @@ fn check_listen(config: &Config) -> Result<(), InvalidOption> {
         && config.websocket.listen.is_empty()
     {
         let message = "`listen` is empty; add at least one address, such as \"127.0.0.1:1883\"";
-        return Err(invalid("listen", message.to_owned()));
+        return Err(invalid("listen", message));
     }
     if config.password_file.is_some() || config.allow_anonymous {
         return Ok(());
@@ -108,7 +108,7 @@ fn check_client_ids(config: &Config) -> Result<(), InvalidOption> {
     let prefixes = &config.client_id_prefixes;
     let replaced = config.user_name_as_client_id;
     let key = if replaced { "user_name_as_client_id" } else { "client_id_prefixes" };
-    let reject = |message: &str| Err(invalid(key, message.to_owned()));
+    let reject = |message: &str| Err(invalid(key, message));
     if replaced && !prefixes.is_empty() {
         return reject(
             "`user_name_as_client_id` and `client_id_prefixes` cannot be combined, because the user name \

@@ -26,6 +26,6 @@ pub(super) fn check_range(key: &str, value: u64, bounds: RangeInclusive<u64>) ->
 }
 
 /// Creates the error for the option `key`.
-pub(super) fn invalid(key: &str, message: String) -> InvalidOption {
-    InvalidOption { key: key.to_owned(), sentence: message }
+pub(super) fn invalid(key: &str, message: impl Into<String>) -> InvalidOption {
+    InvalidOption { key: key.to_owned(), sentence: message.into() }
 }

@@ -242,8 +242,7 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
         return Err(invalid(
             "durability",
             "a cluster member cannot use `durability = \"async\"`: a power loss could discard writes that \
-             counted towards a quorum; set it to \"sync\""
-                .to_owned(),
+             counted towards a quorum; set it to \"sync\"",
         ));
     }
     check_secret(cluster)
@@ -267,7 +266,7 @@ fn check_architecture(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     if cluster.architecture == ArchitectureOption::Centralized {
         return Err(invalid(
             "cluster.architecture",
-            "the centralized architecture is a standalone node; remove the [cluster] section".to_owned(),
+            "the centralized architecture is a standalone node; remove the [cluster] section",
         ));
     }
     if cluster.federation().is_none() {
@@ -326,7 +325,7 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     if !cluster.joins && cluster.discover != DiscoveryMethod::Listed {
         let message = "`cluster.discover` applies only to joining nodes, because founders must know each other in \
              advance; remove it and list the founders in `cluster.members`, or set `cluster.joins = true`";
-        return Err(invalid("cluster.discover", message.to_owned()));
+        return Err(invalid("cluster.discover", message));
     }
     if cluster.joins && nodes.is_empty() && cluster.discover == DiscoveryMethod::Listed {
         return refuse(
@@ -336,8 +335,7 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
         );
     }
     if cluster.joins && node == 0 {
-        let message =
-            "`cluster.node` cannot be 0; choose an ID from 1 that no member has ever used".to_owned();
+        let message = "`cluster.node` cannot be 0; choose an ID from 1 that no member has ever used";
         return Err(invalid("cluster.node", message));
     }
     if cluster.joins && nodes.contains(&node) {
@@ -360,8 +358,7 @@ fn check_members(cluster: &ClusterOptions) -> Result<(), InvalidOption> {
     }
     if cluster.listen.port() == 0 {
         let message =
-            "`cluster.listen` cannot have port 0; use the port listed for this node in `cluster.members`"
-                .to_owned();
+            "`cluster.listen` cannot have port 0; use the port listed for this node in `cluster.members`";
         return Err(invalid("cluster.listen", message));
     }
     Ok(())

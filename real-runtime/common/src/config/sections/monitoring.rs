@@ -40,7 +40,7 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     };
     if !listen_tls.is_empty() && config.tls.is_none() {
         let message = "`monitoring.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
-        return Err(invalid("monitoring.listen_tls", message.to_owned()));
+        return Err(invalid("monitoring.listen_tls", message));
     }
     let external = listen.iter().chain(listen_tls).find(|address| !address.is_loopback());
     match external.filter(|_| token_file.is_none()) {

@@ -125,7 +125,7 @@ pub(in crate::config) fn check_webhook(key: &'static str, url: &str) -> Result<(
 impl EmailOptions {
     /// Validates the section, except for the syntax of the e-mail addresses.
     pub(in crate::config) fn check(&self) -> Result<(), InvalidOption> {
-        let refuse = |key, message: &str| Err(invalid(key, message.to_owned()));
+        let refuse = |key, message: &str| Err(invalid(key, message));
         // Only a loopback IP address counts as local, because a name may resolve to another host.
         let is_local = self.server.socket_addr().is_some_and(|address| address.ip().is_loopback());
         if self.to.is_empty() {

@@ -31,11 +31,11 @@ impl RecoverySection {
         }
         let Some(cluster) = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none()) else {
             let message = "`recovery.rejoin` needs a cluster that replicates its data; remove the option";
-            return Err(invalid("recovery.rejoin", message.to_owned()));
+            return Err(invalid("recovery.rejoin", message));
         };
         if cluster.members.is_empty() {
             let message = "`recovery.rejoin` asks the nodes in `cluster.members`; list the founders there";
-            return Err(invalid("recovery.rejoin", message.to_owned()));
+            return Err(invalid("recovery.rejoin", message));
         }
         if cluster.node >= REJOIN_ID_STEP {
             let message = format!(

@@ -80,7 +80,7 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
         if peers_use_tls {
             let message =
                 "`cluster.ca` requires a certificate for this node; set `tls.certificate` and `tls.key`";
-            return Err(invalid("cluster.ca", message.to_owned()));
+            return Err(invalid("cluster.ca", message));
         }
         return Ok(());
     };

@@ -33,7 +33,7 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     let WebSocketOptions { listen, listen_tls, origins } = &config.websocket;
     if !listen_tls.is_empty() && config.tls.is_none() {
         let message = "`websocket.listen_tls` needs a certificate; set `tls.certificate` and `tls.key`";
-        return Err(invalid("websocket.listen_tls", message.to_owned()));
+        return Err(invalid("websocket.listen_tls", message));
     }
     let is_protected = config.password_file.is_some() || config.allow_anonymous;
     let is_external = |address: &&Address| !address.is_loopback();
