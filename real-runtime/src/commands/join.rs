@@ -6,16 +6,17 @@ mod in_place;
 
 use crate::commands::invitation::token::{InvitationToken, now_s};
 use crate::commands::members::last_copy::LoseArchiveFlag;
-use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
+use crate::commands::members::{members_at, rejoined};
+use crate::commands::operator_client::client_from_config;
 use crate::commands::output::print_line;
 use crate::commands::prepare::{
     ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE, admin_section, monitoring_section, node_config_text,
 };
 use crate::commands::runtime;
 use broker_core::ids::NodeId;
-use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{ClusterMetadata, Member, MemberChange};
 use clap::{Args, value_parser};
+use quorate_admin::admin_client::request_from_any_node;
 use quorate_common::address::{Address, Host};
 use quorate_common::config::{Config, ConfigSource, configured_id};
 use quorate_common::error::Failure;
@@ -207,8 +208,7 @@ fn join_cluster(
         None => MemberChange::Join { node, member: Member::plain(node, address.to_string()) },
     };
     let change = rejoined::resolve(change, &metadata)?;
-    let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect_btree();
-    let listed = quorate_node::peer::address_overrides(&listed, &metadata);
+    let listed = quorate_node::peer::address_overrides(&token.member_addresses(), &metadata);
     let mut others = members_at(&address, &metadata, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(

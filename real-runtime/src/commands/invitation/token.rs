@@ -3,8 +3,11 @@
 use crate::commands::prepare::Ports;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::address::{Address, Host};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 /// The prefix of every token, including the format version.
@@ -43,6 +46,10 @@ impl InvitationToken {
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
         postcard::take_from_bytes(&bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(token, _)| token)
+    }
+
+    pub(crate) fn member_addresses(&self) -> BTreeMap<NodeId, Address> {
+        self.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect_btree()
     }
 
     pub(crate) fn host(&self) -> Option<Host> {

@@ -1,8 +1,8 @@
 //! Finds the members that a joining node contacts. A token lists the founders, which may have been replaced.
 
 use crate::commands::invitation::token::InvitationToken;
-use crate::commands::members::request_from_any_node;
-use broker_core::membership::{ClusterMetadata, MemberState};
+use crate::commands::members::member_addresses;
+use quorate_admin::admin_client::request_from_any_node;
 use quorate_common::address::Address;
 use quorate_common::config::Config;
 use quorate_common::error::Failure;
@@ -31,21 +31,10 @@ pub(super) async fn fetch(
             let response =
                 request_from_any_node(&net, &identity, address, resolved, &AdminRequest::Members).await;
             if let Ok(AdminResponse::Members(metadata)) = response {
-                return Ok(staying(&metadata, &token.members));
+                let listed = token.member_addresses();
+                return Ok(member_addresses(&metadata, &listed).map(|(node, it)| (node.0, it)).collect());
             }
         }
     }
     Ok(token.members.clone())
-}
-
-/// The members that are not leaving, with their addresses. An address in `listed` overrides the one in
-/// `metadata`, as an address in the configuration file does.
-fn staying(metadata: &ClusterMetadata, listed: &[(u32, Address)]) -> Vec<(u32, Address)> {
-    let members = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
-    members
-        .filter_map(|(node, member)| {
-            let listed = listed.iter().find(|(other, _)| *other == node.0).cloned();
-            listed.or_else(|| Some((node.0, member.address.parse().ok()?)))
-        })
-        .collect()
 }

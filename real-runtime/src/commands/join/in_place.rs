@@ -9,12 +9,13 @@
 //! 4. Replace `FILE`.
 
 use super::{choose_node_id, pending_node_id};
-use crate::commands::members::client_from_config;
+use crate::commands::members::member_addresses;
+use crate::commands::operator_client::client_from_config;
 use crate::commands::output::print_line;
 use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
-use broker_core::membership::{ClusterMetadata, MemberChange, MemberState};
+use broker_core::membership::{ClusterMetadata, MemberChange};
 use quorate_common::address::Address;
 use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
@@ -71,7 +72,8 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     let tasks = LocalSet::new();
     let metadata = tasks.block_on(runtime, client.metadata())?;
     tasks.block_on(runtime, client.check_joinable())?;
-    let mut addresses = member_addresses(&metadata, &client.configured(&metadata));
+    let configured = client.configured(&metadata);
+    let mut addresses: BTreeMap<_, _> = member_addresses(&metadata, &configured).collect_btree();
     let pending = path.with_added_extension("asked");
     let pending_id = pending_node_id(&pending);
     // After an interrupted attempt, the new node ID may already have the address, and `old` may be gone.
@@ -130,19 +132,6 @@ fn check_quorum_remains(old: NodeId, metadata: &ClusterMetadata) -> Result<(), F
              data; salvage the remaining directories with `quorate backup --data DIR OUT` (docs/guide/recovery.md)"
         ))),
     }
-}
-
-/// The addresses of the members that are not leaving.
-fn member_addresses(
-    metadata: &ClusterMetadata,
-    overrides: &BTreeMap<NodeId, Address>,
-) -> BTreeMap<NodeId, Address> {
-    let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
-    staying
-        .filter_map(|(node, member)| {
-            Some((*node, overrides.get(node).cloned().or_else(|| member.address.parse().ok())?))
-        })
-        .collect_btree()
 }
 
 /// Edits the configuration `text` for the joining node `new`, which contacts `members`. Comments

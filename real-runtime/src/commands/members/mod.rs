@@ -12,8 +12,7 @@ pub(super) use args::MembersOptions;
 
 use crate::commands::admin::render::print_result;
 use crate::commands::node_selector::{self, ConnectionOptions, check_is_no_connection_file};
-use crate::commands::operator_client::explain_expiry;
-pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
+use crate::commands::operator_client::{client_from_file, explain_expiry};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
 use args::MembersCommand;
@@ -21,8 +20,7 @@ use broker_core::ids::NodeId;
 use broker_core::membership::{ClusterMetadata, MemberChange, MemberChangeError, MemberState};
 use health::HealthReport;
 use quorate_admin::admin_api::member_relay::HttpRelay;
-use quorate_admin::admin_client::progress;
-pub(crate) use quorate_admin::admin_client::{OperatorClient, request_from_any_node};
+use quorate_admin::admin_client::{OperatorClient, progress};
 use quorate_common::address::Address;
 use quorate_common::admin_types::v1::{ErrorBody, Role};
 use quorate_common::config::replica_count;
@@ -88,12 +86,8 @@ pub(super) fn current_addresses(connection: &ConnectionOptions) -> Result<Vec<(u
     block_on(async {
         let mut client = connect(connection, false).await?;
         let metadata = client.metadata().await?;
-        let mut configured = client.configured(&metadata);
-        let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
-        let addresses = staying.filter_map(|(node, member)| {
-            Some((node.0, configured.remove(node).or_else(|| member.address.parse().ok())?))
-        });
-        Ok(addresses.collect())
+        let configured = client.configured(&metadata);
+        Ok(member_addresses(&metadata, &configured).map(|(node, address)| (node.0, address)).collect())
     })
 }
 
@@ -183,19 +177,25 @@ fn destruction(change: &MemberChange, metadata: &ClusterMetadata) -> Option<Stri
     }
 }
 
-/// The members whose peer address is `address`, except those that are leaving. An address in
-/// `configured` takes precedence, because `metadata` still lists a founding member's original
-/// address after that member has moved.
-pub(crate) fn members_at(
+/// The members that are not leaving, with their peer addresses. An address in `configured` takes precedence,
+/// because `metadata` still lists a founding member's original address after that member has moved.
+pub(super) fn member_addresses(
+    metadata: &ClusterMetadata,
+    configured: &BTreeMap<NodeId, Address>,
+) -> impl Iterator<Item = (NodeId, Address)> {
+    let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
+    staying.filter_map(move |(node, member)| {
+        Some((*node, configured.get(node).cloned().or_else(|| member.address.parse().ok())?))
+    })
+}
+
+/// The members among [`member_addresses`] that are at `address`.
+pub(super) fn members_at(
     address: &Address,
     metadata: &ClusterMetadata,
     configured: &BTreeMap<NodeId, Address>,
 ) -> impl Iterator<Item = NodeId> {
-    let staying = metadata.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
-    staying.filter_map(move |(node, member)| {
-        let current = configured.get(node).cloned().or_else(|| member.address.parse().ok())?;
-        (current == *address).then_some(*node)
-    })
+    member_addresses(metadata, configured).filter(move |(_, other)| other == address).map(|(node, _)| node)
 }
 
 /// Refuses to add a member at the address of another one. The new member could never start, and
