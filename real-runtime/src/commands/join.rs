@@ -4,6 +4,7 @@
 mod current_members;
 mod in_place;
 
+use crate::commands::blocking::with_runtime;
 use crate::commands::invitation::token::{InvitationToken, now_s};
 use crate::commands::members::last_copy::LoseArchiveFlag;
 use crate::commands::members::{members_at, rejoined};
@@ -12,7 +13,6 @@ use crate::commands::output::print_line;
 use crate::commands::prepare::{
     ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE, admin_section, monitoring_section, node_config_text,
 };
-use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::membership::{ClusterMetadata, Member, MemberChange};
 use clap::{Args, value_parser};
@@ -76,7 +76,8 @@ pub(crate) struct JoinOptions {
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &JoinOptions) -> Result<(), Failure> {
     if let Some(path) = options.config.as_ref() {
-        in_place::replace(NodeId(options.replace.expect("--config requires --replace")), path)?;
+        let old = NodeId(options.replace.expect("--config requires --replace"));
+        with_runtime(|runtime| in_place::replace(runtime, old, path))?;
         return match options.no_serve {
             true => Ok(()),
             false => serve::run(&ServeArgs { config: Some(path.clone()), ..ServeArgs::default() }),
@@ -132,11 +133,7 @@ fn redeem_token(
     ] {
         write(file, text)?;
     }
-    let runtime = runtime::current_thread()?;
-    let node = join_cluster(&runtime, &token, &host, old, via);
-    // Do not wait for a DNS lookup that may still be running.
-    runtime.shutdown_background();
-    node
+    with_runtime(|runtime| join_cluster(runtime, &token, &host, old, via))
 }
 
 /// Runs the new member in the working directory, which the user knows as `folder`.

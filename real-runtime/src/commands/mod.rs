@@ -37,6 +37,7 @@ mod top;
 mod admin;
 mod advice;
 mod args;
+mod blocking;
 pub mod build_profile;
 mod invitation;
 mod node_selector;

@@ -1,6 +1,7 @@
 //! The blocking client of `/api/v1` that all admin commands share.
 
 use crate::commands::admin::render::OutputFormat;
+use crate::commands::blocking::with_runtime;
 use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::runtime;
 use bytes::Bytes;
@@ -67,11 +68,10 @@ impl ApiClient {
     }
 
     fn choose(nodes: &FailoverClient) -> Result<Self, Failure> {
-        let (runtime, probing) = (runtime::current_thread()?, runtime::current_thread()?);
-        let chosen = probing.block_on(nodes.choose(CHOICE_TIMEOUT));
-        // Do not wait for the DNS lookups of the other nodes.
-        probing.shutdown_background();
-        Ok(ApiClient { client: chosen.map_err(|error| no_response(&error))?, connection: None, runtime })
+        let client = with_runtime(|probing| {
+            probing.block_on(nodes.choose(CHOICE_TIMEOUT)).map_err(|error| no_response(&error))
+        })?;
+        Ok(ApiClient { client, connection: None, runtime: runtime::current_thread()? })
     }
 
     /// Creates another client for the same node, with a connection of its own.

@@ -12,7 +12,6 @@ use super::{choose_node_id, pending_node_id};
 use crate::commands::members::member_addresses;
 use crate::commands::operator_client::client_from_config;
 use crate::commands::output::print_line;
-use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{ClusterMetadata, MemberChange};
@@ -39,15 +38,7 @@ const REPLICAS_MIN: usize = 3;
 /// # Errors
 /// If the file configures another node, the node is running or could not start, or the cluster does
 /// not commit the change.
-pub(super) fn replace(old: NodeId, path: &Path) -> Result<(), Failure> {
-    let runtime = runtime::current_thread()?;
-    let result = replace_on(&runtime, old, path);
-    // Do not wait for a DNS lookup that may still be running.
-    runtime.shutdown_background();
-    result
-}
-
-fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure> {
+pub(super) fn replace(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure> {
     let config = ConfigSource::read(path)?.checked()?;
     let mut client = client_from_config(&config, path)?;
     let shown = path.display();

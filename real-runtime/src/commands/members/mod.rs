@@ -11,10 +11,10 @@ mod table;
 pub(super) use args::MembersOptions;
 
 use crate::commands::admin::render::print_result;
+use crate::commands::blocking::with_runtime;
 use crate::commands::node_selector::{self, ConnectionOptions, check_is_no_connection_file};
 use crate::commands::operator_client::{client_from_file, explain_expiry};
 use crate::commands::output::print_line;
-use crate::commands::runtime;
 use args::MembersCommand;
 use broker_core::ids::NodeId;
 use broker_core::membership::{ClusterMetadata, MemberChange, MemberChangeError, MemberState};
@@ -92,11 +92,7 @@ pub(super) fn current_addresses(connection: &ConnectionOptions) -> Result<Vec<(u
 }
 
 fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = runtime::current_thread()?;
-    let result = LocalSet::new().block_on(&runtime, future);
-    // Do not wait for a DNS lookup that may still be running.
-    runtime.shutdown_background();
-    result
+    with_runtime(|runtime| LocalSet::new().block_on(runtime, future))
 }
 
 async fn operate<N: Net + Clone + 'static>(

@@ -11,7 +11,8 @@ pub(super) mod setup;
 pub(super) use args::RecorderArgs;
 
 use crate::commands::admin::api::ApiClient;
-use crate::commands::{output, runtime};
+use crate::commands::blocking::with_runtime;
+use crate::commands::output;
 use login::LoginFile;
 use quorate_common::error::Failure;
 use quorate_common::filter_sets::covers;
@@ -116,11 +117,7 @@ pub(super) fn execute(options: &RecorderArgs) -> Result<(), Failure> {
     // A blocked terminal or journal must not block the recording.
     let _queues =
         output::start_queues(|count| write_stderr(&format!("warning: dropped {count} lines of output\n")))?;
-    let runtime = runtime::current_thread()?;
-    let result = runtime.block_on(run_recorder(database, &recorder));
-    // Do not wait for a DNS lookup.
-    runtime.shutdown_background();
-    result
+    with_runtime(|runtime| runtime.block_on(run_recorder(database, &recorder)))
 }
 
 /// Saves the cluster's current addresses for a running recorder, which reads them before its next connection.

@@ -5,8 +5,8 @@ use super::report::{report, warn};
 use super::rules::RecorderIdentity;
 use super::{advice, listeners};
 use crate::commands::admin::api::{ApiClient, with_query};
+use crate::commands::blocking::with_runtime;
 use crate::commands::node_selector::{ConnectionOptions, connection_file, with_default_file};
-use crate::commands::runtime;
 use crate::commands::saved_connection::SavedConnection;
 use quorate_common::address::{Address, Host};
 use quorate_common::admin_types::cluster::Cluster;
@@ -163,38 +163,35 @@ impl<'a> LoginSources<'a> {
 
     /// `login` with the listeners at which it works best. A node does not report their authentication.
     pub(super) fn probed(&self, login: &Login, filters: &BTreeSet<String>) -> Result<Login, Failure> {
-        let runtime = runtime::current_thread()?;
-        let best = |urls: &[BrokerUrl]| {
-            let mut best = (LoginOutcome::Unreachable, Reverse(0));
-            for (index, url) in urls.iter().enumerate() {
-                if best.0 < LoginOutcome::Full {
-                    best = best.max((runtime.block_on(login.access(url, filters)), Reverse(index)));
+        with_runtime(|runtime| {
+            let best = |urls: &[BrokerUrl]| {
+                let mut best = (LoginOutcome::Unreachable, Reverse(0));
+                for (index, url) in urls.iter().enumerate() {
+                    if best.0 < LoginOutcome::Full {
+                        best = best.max((runtime.block_on(login.access(url, filters)), Reverse(index)));
+                    }
                 }
-            }
-            (best.0, best.1.0)
-        };
-        let chosen = self.login(|urls| match best(urls) {
-            (LoginOutcome::Refused | LoginOutcome::LoginOnly, _) => {
-                std::thread::sleep(PROPAGATION_DELAY);
-                best(urls).1
-            }
-            (_, index) => index,
-        });
-        // Do not wait for a DNS lookup.
-        runtime.shutdown_background();
-        Ok(Login { brokers: chosen.brokers, ..login.clone() })
+                (best.0, best.1.0)
+            };
+            let chosen = self.login(|urls| match best(urls) {
+                (LoginOutcome::Refused | LoginOutcome::LoginOnly, _) => {
+                    std::thread::sleep(PROPAGATION_DELAY);
+                    best(urls).1
+                }
+                (_, index) => index,
+            });
+            Ok(Login { brokers: chosen.brokers, ..login.clone() })
+        })
     }
 }
 
 /// Whether the first node that answers refuses the credentials.
 pub(in crate::commands) fn is_refused(login: &Login) -> Result<bool, Failure> {
-    let runtime = runtime::current_thread()?;
-    let mut answers = login.brokers.iter().map(|url| runtime.block_on(login.access(url, &BTreeSet::new())));
-    let is_refused =
-        answers.find(|access| *access != LoginOutcome::Unreachable) == Some(LoginOutcome::Refused);
-    // Do not wait for a DNS lookup.
-    runtime.shutdown_background();
-    Ok(is_refused)
+    with_runtime(|runtime| {
+        let mut answers =
+            login.brokers.iter().map(|url| runtime.block_on(login.access(url, &BTreeSet::new())));
+        Ok(answers.find(|access| *access != LoginOutcome::Unreachable) == Some(LoginOutcome::Refused))
+    })
 }
 
 fn cluster_ca(connection: &ConnectionOptions) -> Result<Option<PathBuf>, Failure> {
