@@ -30,7 +30,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use toml::{Table, Value};
+use toml::{Value, toml};
 
 /// The offset from a node's MQTT port to its peer port.
 const PEER_PORT_OFFSET: u16 = 100;
@@ -258,46 +258,45 @@ fn configuration(
         let text = path.to_str().ok_or_else(|| io::Error::other("the path is not valid UTF-8"))?;
         Ok::<_, io::Error>(Value::from(text))
     };
-    let members = founders.iter().map(|node| {
-        let address = Value::from(peer_address(args, *node).to_string());
-        Value::from(Table::from_iter([
-            ("node".to_owned(), Value::from(i64::from(*node))),
-            ("address".to_owned(), address),
-        ]))
-    });
-    let mut cluster = Table::from_iter([
-        ("name".to_owned(), Value::from("dev")),
-        ("node".to_owned(), Value::from(i64::from(number))),
-        ("listen".to_owned(), Value::from(peer_address(args, number).to_string())),
-        ("joins".to_owned(), Value::from(!founders.contains(&number))),
-        ("members".to_owned(), Value::Array(members.collect())),
-        ("architecture".to_owned(), Value::from(args.architecture.name())),
-        ("secret_file".to_owned(), path(folder.join(SECRET))?),
-    ]);
+    let member = |&node: &u16| {
+        let address = peer_address(args, node).to_string();
+        Value::from(toml! {
+            node = node
+            address = address
+        })
+    };
+    let members: Vec<Value> = founders.iter().map(member).collect();
+    let (mqtt, peer) = (mqtt_address(args, number).to_string(), peer_address(args, number).to_string());
+    let (joins, architecture) = (!founders.contains(&number), args.architecture.name());
+    let (secret_file, token_file) = (path(folder.join(SECRET))?, path(folder.join(ADMIN_TOKEN_FILE))?);
+    let data = path(data_dir(folder, number))?;
+    let mut cluster = toml! {
+        name = "dev"
+        node = number
+        listen = peer
+        joins = joins
+        members = members
+        architecture = architecture
+        secret_file = secret_file
+    };
     if args.architecture.is_replicated() {
-        cluster.insert("replicas".to_owned(), Value::from(i64::from(replicas)));
+        cluster.extend(toml! { replicas = replicas });
     }
-    let net = Table::from_iter([("shutdown_timeout_ms".to_owned(), Value::from(SHUTDOWN_TIMEOUT_MS))]);
-    let limits = Table::from_iter([("connections_max".to_owned(), Value::from(CONNECTIONS_MAX))]);
-    let admin = Table::from_iter([("token_file".to_owned(), path(folder.join(ADMIN_TOKEN_FILE))?)]);
-    let mut config = Table::from_iter([
-        ("admin".to_owned(), Value::from(admin)),
-        ("listen".to_owned(), Value::from(vec![mqtt_address(args, number).to_string()])),
-        ("data".to_owned(), path(data_dir(folder, number))?),
-        ("limits".to_owned(), Value::from(limits)),
-        ("net".to_owned(), Value::from(net)),
-    ]);
-    if let Some(address) = dashboard_address(args, number) {
-        let listen = Value::from(vec![address.to_string()]);
-        config
-            .insert("monitoring".to_owned(), Value::from(Table::from_iter([("listen".to_owned(), listen)])));
+    let mut config = toml! {
+        admin.token_file = token_file
+        listen = [mqtt]
+        data = data
+        limits.connections_max = CONNECTIONS_MAX
+        net.shutdown_timeout_ms = SHUTDOWN_TIMEOUT_MS
+    };
+    if let Some(address) = dashboard_address(args, number).map(|address| address.to_string()) {
+        config.extend(toml! { monitoring.listen = [address] });
     }
     if archives && !is_federated(args) {
-        let archive = Table::from_iter([
-            ("initial_filters".to_owned(), Value::from(vec!["#"])),
-            ("size_max_mib".to_owned(), Value::from(ARCHIVE_MIB)),
-        ]);
-        config.insert("archive".to_owned(), Value::from(archive));
+        config.extend(toml! {
+            archive.initial_filters = ["#"]
+            archive.size_max_mib = ARCHIVE_MIB
+        });
     }
     if args.architecture != ArchitectureOption::Centralized {
         config.insert("cluster".to_owned(), Value::from(cluster));
