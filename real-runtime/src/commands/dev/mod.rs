@@ -64,10 +64,7 @@ fn run(
         });
         let token_file = args.data.join(ADMIN_TOKEN_FILE);
         let login = format!("to make changes there, log in with the token in {}", token_file.display());
-        NodeSupervisor::start(program, nodes, reconcile, args.restart, signals)?
-            .with_login_advice(login)
-            .with_log_filter(log_filter)
-            .await
+        NodeSupervisor::start(program, nodes, reconcile, args.restart, signals, login, log_filter)?.await
     })
 }
 

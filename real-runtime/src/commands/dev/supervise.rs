@@ -32,7 +32,8 @@ pub(super) struct NodeSupervisor {
     nodes: Vec<SupervisedNode>,
     restart: bool,
     signals: StopSignals,
-    joining: JoinState,
+    /// Whether all founding members have been ready at the same time.
+    is_founded: bool,
     /// The task that adds the joining nodes to the cluster. It starts when the founding members are
     /// ready.
     join_task: Option<BackgroundTask>,
@@ -49,14 +50,6 @@ pub(super) struct NodeSupervisor {
     login_advice: Option<String>,
     log_filter: Option<LogFilter>,
     stopping: Option<ShutdownState>,
-}
-
-/// The progress of the task that adds the joining nodes to the cluster.
-enum JoinState {
-    /// The task has not started, because the founding members are not ready yet.
-    Waiting,
-    Running(BackgroundTask),
-    Done,
 }
 
 /// A supervised node and the state of its child process.
@@ -82,13 +75,15 @@ struct ShutdownState {
 }
 
 impl NodeSupervisor {
-    /// Starts all nodes.
+    /// Starts all nodes. `login_advice` is printed after the dashboards' URLs.
     pub(super) fn start(
         program: PathBuf,
         nodes: Vec<DevNode>,
         join_task: Option<(BackgroundTask, oneshot::Receiver<()>)>,
         restart: bool,
         signals: StopSignals,
+        login_advice: String,
+        log_filter: Option<LogFilter>,
     ) -> Result<Self, Failure> {
         let (join_task, joins_printed) = join_task.unzip();
         let mut supervisor = NodeSupervisor {
@@ -96,14 +91,14 @@ impl NodeSupervisor {
             nodes: Vec::new(),
             restart,
             signals,
-            joining: JoinState::Waiting,
+            is_founded: false,
             join_task,
             joins_printed: joins_printed.filter(|_| nodes.iter().any(|node| node.joins_at.is_some())),
             ready_pending: false,
             was_ready: false,
             dashboards: Vec::new(),
-            login_advice: None,
-            log_filter: None,
+            login_advice: Some(login_advice),
+            log_filter,
             stopping: None,
         };
         for node in nodes {
@@ -111,17 +106,6 @@ impl NodeSupervisor {
             supervisor.nodes.push(SupervisedNode { node, state, has_listened: false, ready: false });
         }
         Ok(supervisor)
-    }
-
-    /// Prints `advice` after the dashboard's URL.
-    pub(super) fn with_login_advice(mut self, advice: String) -> Self {
-        self.login_advice = Some(advice);
-        self
-    }
-
-    pub(super) fn with_log_filter(mut self, log_filter: Option<LogFilter>) -> Self {
-        self.log_filter = log_filter;
-        self
     }
 
     fn print_dashboards(&mut self) -> Result<(), Failure> {
@@ -200,21 +184,15 @@ impl NodeSupervisor {
     fn mark_ready(&mut self, index: usize) -> Result<(), Failure> {
         self.nodes[index].ready = true;
         let is_founder = |supervised: &&SupervisedNode| supervised.node.joins_at.is_none();
-        if matches!(self.joining, JoinState::Waiting)
-            && self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready)
-        {
-            self.joining = self.join_task.take().map_or(JoinState::Done, JoinState::Running);
-        }
+        self.is_founded |= self.nodes.iter().filter(is_founder).all(|supervised| supervised.ready);
         self.ready_pending = true;
         self.announce_ready()
     }
 
     /// Polls the join task, and prints a "cluster ready" that was waiting for its output.
     fn poll_join(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
-        if let JoinState::Running(task) = &mut self.joining
-            && task.as_mut().poll(context).is_ready()
-        {
-            self.joining = JoinState::Done;
+        if self.is_founded {
+            self.join_task.take_if(|task| task.as_mut().poll(context).is_ready());
         }
         self.joins_printed.take_if(|printed| Pin::new(printed).poll(context).is_ready());
         self.announce_ready()
@@ -251,7 +229,7 @@ impl NodeSupervisor {
             return print_line(&format!("node {exit_report}; restarting in {} s", RESTART_DELAY.as_secs()));
         }
         print_line(&format!("node {exit_report}"))?;
-        match self.nodes.iter().all(|supervised| matches!(supervised.state, ChildState::Exited)) {
+        match self.all_exited() {
             true => Err(Failure::run("all nodes have exited; run the command again, or omit --no-restart")),
             false => Ok(()),
         }
