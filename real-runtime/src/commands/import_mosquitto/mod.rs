@@ -30,7 +30,7 @@ use clap::error::ErrorKind;
 use clap::{ArgAction, Args, value_parser};
 use conf::MosquittoVersion;
 use persistence::{DATABASE_MIB_DEFAULT, PersistenceFileChoice};
-use plan::{ImportPlan, ImportRequest};
+use plan::ImportPlan;
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
 use quorate_common::mosquitto_conf;
@@ -40,7 +40,7 @@ const AFTER_HELP: &str = "Examples:\n  quorate import-mosquitto /etc/mosquitto/m
     quorate import-mosquitto mosquitto.conf --nodes 192.168.1.5 192.168.1.6 192.168.1.7";
 
 /// Convert a mosquitto configuration, with its users, rules, bridges and stored messages
-#[derive(Args)]
+#[derive(Args, Default)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct ImportMosquittoOptions {
     /// The mosquitto.conf
@@ -79,22 +79,19 @@ pub(crate) struct ImportMosquittoOptions {
     accept_wider_access: bool,
 }
 
+impl ImportMosquittoOptions {
+    fn database_choice(&self) -> PersistenceFileChoice {
+        match &self.database {
+            Some(path) => PersistenceFileChoice::File(path.clone()),
+            None if self.no_database => PersistenceFileChoice::None,
+            None => PersistenceFileChoice::Configured,
+        }
+    }
+}
+
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &ImportMosquittoOptions) -> Result<(), Failure> {
-    let request = ImportRequest {
-        conf: options.file.clone(),
-        maps: options.map.clone(),
-        database: match options.database.as_ref() {
-            Some(path) => PersistenceFileChoice::File(path.clone()),
-            None if options.no_database => PersistenceFileChoice::None,
-            None => PersistenceFileChoice::Configured,
-        },
-        database_mib_max: options.database_mib_max.unwrap_or(DATABASE_MIB_DEFAULT),
-        version: options.mosquitto_version,
-        accepts_wider_access: options.accept_wider_access,
-        nodes: options.nodes.clone(),
-    };
-    output::write(&ImportPlan::new(&request)?, &request.nodes, &options.output)
+    output::write(&ImportPlan::new(options)?, &options.nodes, &options.output)
 }
 
 /// Converts the file `conf` to the configuration of a single node, without writing anything. The
@@ -103,17 +100,9 @@ pub(super) fn execute(options: &ImportMosquittoOptions) -> Result<(), Failure> {
 /// # Errors
 /// If the import would fail.
 pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
-    let maps = ["/", ""].map(|prefix| (prefix.into(), root.to_owned())).into();
-    let request = ImportRequest {
-        conf: conf.to_owned(),
-        maps,
-        database: PersistenceFileChoice::Configured,
-        database_mib_max: DATABASE_MIB_DEFAULT,
-        version: None,
-        accepts_wider_access: false,
-        nodes: Vec::new(),
-    };
-    ImportPlan::new(&request).map(|plan| plan.configurations.concat())
+    let map = ["/", ""].map(|prefix| (prefix.into(), root.to_owned())).into();
+    let options = ImportMosquittoOptions { file: conf.to_owned(), map, ..Default::default() };
+    ImportPlan::new(&options).map(|plan| plan.configurations.concat())
 }
 
 /// Replaces the usage `error` if the process arguments name a `mosquitto.conf`, as in `quorate -c FILE`.

@@ -1,12 +1,12 @@
 //! Converts a whole installation in memory, so that nothing is written if any part fails.
 
 use super::access::{self, AccessConfig};
-use super::conf::{MosquittoConf, MosquittoVersion};
+use super::conf::MosquittoConf;
 use super::files::OutputFiles;
 use super::listeners::{self, UserNameSource};
 use super::locator::{FILE_BYTES_MAX, FileLocator};
-use super::persistence::{self, PersistenceFileChoice};
-use super::{bridges, limits, sessions};
+use super::persistence::{self, DATABASE_MIB_DEFAULT};
+use super::{ImportMosquittoOptions, bridges, limits, sessions};
 use crate::commands::prepare;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
 use quorate_common::address::Host;
@@ -14,20 +14,8 @@ use quorate_common::config::{AclRule, ArchitectureOption, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use toml_edit::{Array, DocumentMut, Item, Table, table, value};
-
-/// The inputs of an import.
-pub(super) struct ImportRequest {
-    pub(super) conf: PathBuf,
-    pub(super) maps: Vec<(PathBuf, PathBuf)>,
-    pub(super) database: PersistenceFileChoice,
-    pub(super) database_mib_max: u32,
-    pub(super) version: Option<MosquittoVersion>,
-    pub(super) accepts_wider_access: bool,
-    /// The hosts of a cluster. Empty for a single node.
-    pub(super) nodes: Vec<Host>,
-}
 
 pub(super) struct ImportPlan {
     /// The text of each node's `quorate.toml`.
@@ -53,12 +41,16 @@ pub(super) struct ImportPlan {
 }
 
 impl ImportPlan {
-    pub(super) fn new(request: &ImportRequest) -> Result<Self, Failure> {
+    pub(super) fn new(request: &ImportMosquittoOptions) -> Result<Self, Failure> {
         let nodes = &request.nodes;
         let replicas = (!nodes.is_empty()).then(|| prepare::check_hosts(nodes, None)).transpose()?;
-        let locator = FileLocator::new(&request.conf, request.maps.clone());
-        let conf =
-            MosquittoConf::read(&request.conf, &locator, request.version, request.accepts_wider_access)?;
+        let locator = FileLocator::new(&request.file, request.map.clone());
+        let conf = MosquittoConf::read(
+            &request.file,
+            &locator,
+            request.mosquitto_version,
+            request.accept_wider_access,
+        )?;
         let (mut options, mut files) = (Table::new(), OutputFiles::default());
         options["data"] = value("./data");
         if let Some(line) = conf.global.last("sys_interval") {
@@ -81,7 +73,9 @@ impl ImportPlan {
             options["messages"].or_insert(table())["upgrade_qos0"] = value(Array::from_iter(["#"]));
             line.note("QoS 0 is raised to QoS 1, but no message is raised to QoS 2");
         }
-        let mut database = persistence::read(&conf, &request.database, request.database_mib_max, &locator)?;
+        let choice = request.database_choice();
+        let mib_max = request.database_mib_max.unwrap_or(DATABASE_MIB_DEFAULT);
+        let mut database = persistence::read(&conf, &choice, mib_max, &locator)?;
         let bridges = bridges::convert(&conf.bridges, database.as_ref(), &locator, &mut files)?;
         // Clients of a Unix socket must switch to a TCP listener, where they may log in as other users, so
         // their sessions cannot stay bound to the saved user.
@@ -120,17 +114,17 @@ impl ImportPlan {
         if let Some((name, _)) = texts.find(|(_, text)| text.len() as u64 > FILE_BYTES_MAX) {
             return Err(Failure::run(format!(
                 "{}: the converted file {name} would exceed a node's limit of {} MiB; remove users or rules",
-                request.conf.display(),
+                request.file.display(),
                 FILE_BYTES_MAX >> 20
             )));
         }
-        configurations.iter().try_for_each(|text| validate(text, &request.conf))?;
+        configurations.iter().try_for_each(|text| validate(text, &request.file))?;
 
         let mut notes = conf.notes();
         if listeners[0].origin.is_none() {
             notes.push(format!(
                 "{}: without a `listener` line only this machine can connect, as in mosquitto 2",
-                request.conf.display()
+                request.file.display()
             ));
         }
         Ok(ImportPlan {
@@ -141,7 +135,7 @@ impl ImportPlan {
             ignores_names: listeners.iter().any(|listener| listener.authentication == UserNameSource::None),
             access,
             bridges: bridges.sessions,
-            is_database_missing: database.is_none() && persistence::is_expected(&conf, &request.database)?,
+            is_database_missing: database.is_none() && persistence::is_expected(&conf, &choice)?,
             database,
             checks_retain_source,
             sources: locator.report(),
