@@ -75,21 +75,15 @@ fn null_fields_are_accepted() {
         "connected_to": null, "subscriptions": null, "expires_in_s": null}]}"#;
     let report = r#"{"nodes": [{"node": 1, "state": "up", "silent_s": null, "report":
         {"memory_bytes": null, "disk_free_bytes": null, "disk_total_bytes": null}}]}"#;
-    let mut state = ScreenState::new("127.0.0.1:9883".to_owned());
-    state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
-    let sessions = ListData::Sessions(serde_json::from_str(session).expect("sessions"));
-    state.apply(PollResult {
-        at_ms: 0,
-        result: Ok((serde_json::from_str(report).expect("a cluster"), sessions)),
-    });
+    let state = polled(report, session);
     assert_eq!(
         state.rows[0].iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
         "a - - 3 9 B - - -"
     );
 }
 
-/// The plain-text output for a single response, in the sessions view.
-fn text_of(cluster: &str, sessions: &str) -> String {
+/// The state after a single response, in the sessions view.
+fn polled(cluster: &str, sessions: &str) -> ScreenState {
     let mut state = ScreenState::new("127.0.0.1:9883".to_owned());
     state.on_key(KeyEvent::new(KeyCode::Tab, KeyModifiers::NONE));
     let sessions = ListData::Sessions(serde_json::from_str(sessions).expect("sessions"));
@@ -97,14 +91,14 @@ fn text_of(cluster: &str, sessions: &str) -> String {
         at_ms: 0,
         result: Ok((serde_json::from_str(cluster).expect("a cluster"), sessions)),
     });
-    text(&state)
+    state
 }
 
 #[test]
 fn architectures_without_quorums_report_no_quorum_loss() {
     let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
     let fields = r#""health": {"has_quorums": false}, "shards": [{"has_quorum": false}]"#;
-    let text = text_of(&format!("{{{fields}, {nodes}}}"), "{}");
+    let text = text(&polled(&format!("{{{fields}, {nodes}}}"), "{}"));
     assert!(text.starts_with("1 of 2 nodes up\n") && !text.to_lowercase().contains("quorum"), "{text}");
 }
 
@@ -114,7 +108,7 @@ fn tolerance_problems_and_unknown_totals_are_shown() {
         "shards": [{"has_quorum": true, "state": "no_leader"}],
         "health": {"tolerated_failures": {"configured": 2, "now": 0},
                    "problems": [{"node": 1, "text": "why"}], "missing_links": [[2, 3]]}}"#;
-    let text = text_of(cluster, r#"{"total": 0, "is_complete": false}"#);
+    let text = text(&polled(cluster, r#"{"total": 0, "is_complete": false}"#));
     for expected in [
         "0 of 1 node up, 1 of 1 shard WITHOUT LEADER\n",
         "\ntolerates 2 node failures as configured, 0 right now\n",
