@@ -102,10 +102,9 @@ impl<M: Machine> Campaign<M> {
             Ok(run) => summary.add(&run.summary),
             Err(run) => is_stopped.store(on_failure(*run).is_break(), Ordering::Relaxed),
         };
-        SeedRunner::new(self.threads)
-            .stop_at_failure(!keep_going)
-            .cancel_when(|| is_stopped.load(Ordering::Relaxed))
-            .run_inclusive(&runs, seeds, collect);
+        let is_cancelled = &|| is_stopped.load(Ordering::Relaxed);
+        SeedRunner { threads: self.threads, stop_at_failure: !keep_going, is_cancelled }
+            .run(&runs, seeds, collect);
         if let Some((seed, run, early)) = longest {
             let (plan, baseline) = *early;
             match (!is_stopped.into_inner()).then(|| self.repeat(&plan, &baseline)).flatten() {

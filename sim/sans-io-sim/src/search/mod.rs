@@ -1,4 +1,4 @@
-//! Searches for failing runs of any system, shrinks them, and finds when a failure was decided.
+//! Runs cases of any system in parallel, shrinks failing ones, and finds when a failure was decided.
 
 mod decision;
 mod parallel;
@@ -7,5 +7,5 @@ mod shrink;
 
 pub use decision::{CausalityConclusion, FailureRate, ReseedSamplingPlan};
 pub use parallel::in_order;
-pub use runner::{SearchTarget, SeedRunner, SeedSchedule};
+pub(crate) use runner::{SearchTarget, SeedRunner, SeedSchedule};
 pub use shrink::{CaseReducer, ShrinkAttempt, ShrinkBudget};

@@ -1,14 +1,14 @@
 //! The campaign runner: runs a range of seeds on several threads, with optional coverage feedback.
 
 use super::parallel::in_order;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 
 /// A system under test, as the [`SeedRunner`] sees it.
 ///
 /// Runs are made in generations of consecutive seeds. All runs of a generation read the same corpus, and
 /// their coverage is then added to the corpus in seed order. A run therefore never depends on the
-/// number of threads. A target without feedback uses `()` for the corpus and the coverage.
-pub trait SearchTarget: Sync {
+/// number of threads.
+pub(crate) trait SearchTarget: Sync {
     /// The result of a run.
     type Report: Send;
     /// The coverage feedback of a run, such as the states that it reached and the input that reached them.
@@ -22,28 +22,21 @@ pub trait SearchTarget: Sync {
     /// Whether a run has failed.
     fn is_failure(&self, report: &Self::Report) -> bool;
 
-    /// How seeds are batched for coverage feedback. By default there is no feedback, and runs are
-    /// independent.
-    fn schedule(&self) -> SeedSchedule {
-        SeedSchedule::independent(4_096)
-    }
+    /// How seeds are batched for coverage feedback.
+    fn schedule(&self) -> SeedSchedule;
 
     /// Adds the coverage of a run to the corpus.
-    fn update(&self, corpus: &mut Self::Corpus, coverage: Self::Coverage) {
-        let _ = (corpus, coverage);
-    }
+    fn update(&self, corpus: &mut Self::Corpus, coverage: Self::Coverage);
 
     /// Returns the same coverage as [`SearchTarget::run`], for a seed that is only needed to rebuild the
-    /// corpus. Override it to skip the checks.
-    fn coverage(&self, seed: u64, corpus: &Self::Corpus) -> Self::Coverage {
-        self.run(seed, corpus).1
-    }
+    /// corpus. It may skip the checks.
+    fn coverage(&self, seed: u64, corpus: &Self::Corpus) -> Self::Coverage;
 }
 
 /// Batches seeds for coverage feedback. The corpus is updated after each *generation* of consecutive seeds,
 /// and emptied after each *block* of generations. Both start at seeds that are multiples of their size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SeedSchedule {
+pub(crate) struct SeedSchedule {
     generation: u64,
     block: u64,
 }
@@ -53,7 +46,7 @@ impl SeedSchedule {
     ///
     /// # Panics
     /// If `batch` is 0.
-    pub const fn independent(batch: u64) -> Self {
+    pub(crate) const fn independent(batch: u64) -> Self {
         SeedSchedule::generations(batch, 1)
     }
 
@@ -62,7 +55,7 @@ impl SeedSchedule {
     ///
     /// # Panics
     /// If `size` or `count` is 0, or their product exceeds `u64::MAX`.
-    pub const fn generations(size: u64, count: u64) -> Self {
+    pub(crate) const fn generations(size: u64, count: u64) -> Self {
         let block = size.checked_mul(count).expect("a block of generations must have fewer than 2^64 seeds");
         assert!(block > 0, "a schedule needs at least one generation of at least one run");
         SeedSchedule { generation: size, block }
@@ -70,81 +63,21 @@ impl SeedSchedule {
 }
 
 /// Runs the seeds of a [`SearchTarget`]. Each result depends only on its seed and on the target.
-///
-/// ```
-/// use sans_io_sim::search::{SeedRunner, SearchTarget};
-///
-/// struct MultiplesOfSevenFail;
-///
-/// impl SearchTarget for MultiplesOfSevenFail {
-///     type Report = bool;
-///     type Coverage = ();
-///     type Corpus = ();
-///
-///     fn run(&self, seed: u64, (): &()) -> (bool, ()) {
-///         (seed % 7 == 0, ())
-///     }
-///
-///     fn is_failure(&self, failed: &bool) -> bool {
-///         *failed
-///     }
-/// }
-///
-/// let mut seeds = Vec::new();
-/// SeedRunner::new(4).stop_at_failure(true).run(&MultiplesOfSevenFail, 4..100, |seed, _| seeds.push(seed));
-/// assert_eq!(seeds, [4, 5, 6, 7]);
-/// ```
-pub struct SeedRunner<'a, T: SearchTarget> {
-    threads: usize,
-    stop_at_failure: bool,
-    is_cancelled: Box<dyn Fn() -> bool + Sync + 'a>,
-    on_progress: ProgressCallback<'a, T::Report>,
+pub(crate) struct SeedRunner<'a> {
+    pub(crate) threads: usize,
+    /// Whether the runner stops at the lowest failing seed, and reports no later seeds.
+    pub(crate) stop_at_failure: bool,
+    /// No further run starts once this returns true.
+    pub(crate) is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-type ProgressCallback<'a, R> = Box<dyn FnMut(&R) + 'a>;
-
-impl<'a, T: SearchTarget> SeedRunner<'a, T> {
-    /// A runner with at most `threads` threads, which continues after failures.
-    pub fn new(threads: usize) -> Self {
-        SeedRunner {
-            threads,
-            stop_at_failure: false,
-            is_cancelled: Box::new(|| false),
-            on_progress: Box::new(|_| {}),
-        }
-    }
-
-    /// Sets whether the runner stops at the lowest failing seed, and reports no later seeds.
-    #[must_use]
-    pub fn stop_at_failure(self, stop_at_failure: bool) -> Self {
-        SeedRunner { stop_at_failure, ..self }
-    }
-
-    /// Starts no further run once `is_cancelled` returns true.
-    #[must_use]
-    pub fn cancel_when(self, is_cancelled: impl Fn() -> bool + Sync + 'a) -> Self {
-        SeedRunner { is_cancelled: Box::new(is_cancelled), ..self }
-    }
-
-    /// Calls `on_progress` as soon as a run ends, in no particular order.
-    #[must_use]
-    pub fn on_progress(self, on_progress: impl FnMut(&T::Report) + 'a) -> Self {
-        SeedRunner { on_progress: Box::new(on_progress), ..self }
-    }
-
-    /// Runs `seeds`, and passes each seed and its report to `collect` in seed order.
+impl SeedRunner<'_> {
+    /// Runs `seeds`, which must not be empty, and passes each seed and its report to `collect` in seed order.
     ///
     /// If the run of the first seed depends on coverage from earlier seeds, those seeds are run first to
     /// rebuild the corpus. They are not reported.
-    pub fn run(self, target: &T, seeds: Range<u64>, collect: impl FnMut(u64, T::Report)) {
-        if !seeds.is_empty() {
-            self.run_inclusive(target, seeds.start..=seeds.end - 1, collect);
-        }
-    }
-
-    /// Like [`SeedRunner::run`], for a range that is not empty and may include `u64::MAX`.
-    pub(crate) fn run_inclusive(
-        mut self,
+    pub(crate) fn run<T: SearchTarget>(
+        &self,
         target: &T,
         seeds: RangeInclusive<u64>,
         mut collect: impl FnMut(u64, T::Report),
@@ -173,7 +106,7 @@ impl<'a, T: SearchTarget> SeedRunner<'a, T> {
                 run,
                 || !(self.is_cancelled)(),
                 |(report, _)| stops(report),
-                |(report, _)| report.iter().for_each(&mut self.on_progress),
+                |_| {},
             );
             let mut is_over = results.len() < batch.len() || end == last;
             for (index, (report, coverage)) in results {
@@ -226,11 +159,21 @@ mod tests {
         fn update(&self, corpus: &mut Vec<u64>, seed: u64) {
             corpus.push(seed);
         }
+
+        fn coverage(&self, seed: u64, _: &Vec<u64>) -> u64 {
+            seed
+        }
     }
 
-    fn reports(runner: SeedRunner<'_, CorpusListingTarget>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
+    fn runner(threads: usize) -> SeedRunner<'static> {
+        SeedRunner { threads, stop_at_failure: false, is_cancelled: &|| false }
+    }
+
+    fn reports(runner: &SeedRunner<'_>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
         let mut reports = Vec::new();
-        runner.run(&CorpusListingTarget, seeds, |seed, report| reports.push((seed, report)));
+        runner.run(&CorpusListingTarget, seeds.start..=seeds.end - 1, |seed, report| {
+            reports.push((seed, report))
+        });
         reports
     }
 
@@ -241,27 +184,25 @@ mod tests {
     #[test]
     fn a_run_sees_the_earlier_generations_of_its_block_for_any_range_and_thread_count() {
         for threads in [1, 4] {
-            for seeds in [0..30, 7..8, 4..17, 11..13, 5..5, u64::MAX - 2..u64::MAX] {
-                assert_eq!(reports(SeedRunner::new(threads), seeds.clone()), expected(seeds));
+            for seeds in [0..30, 7..8, 4..17, 11..13, u64::MAX - 2..u64::MAX] {
+                assert_eq!(reports(&runner(threads), seeds.clone()), expected(seeds));
             }
         }
     }
 
     #[test]
     fn the_reports_end_with_the_first_failure_within_the_range() {
-        let until_failure = |seeds| reports(SeedRunner::new(4).stop_at_failure(true), seeds);
+        let until_failure = |seeds| reports(&SeedRunner { stop_at_failure: true, ..runner(4) }, seeds);
         assert_eq!(until_failure(0..99), expected(0..7));
         assert_eq!(until_failure(8..99), expected(8..9));
         assert_eq!(until_failure(9..99), expected(9..19));
     }
 
     #[test]
-    fn cancellation_starts_no_further_run_and_progress_counts_the_reported_runs() {
-        let (started, mut progress) = (AtomicU64::new(0), 0);
-        let runner = SeedRunner::new(1)
-            .cancel_when(|| started.fetch_add(1, Ordering::Relaxed) >= 5)
-            .on_progress(|_| progress += 1);
-        assert_eq!(reports(runner, 1..99), expected(1..5));
-        assert_eq!(progress, 4);
+    fn cancellation_starts_no_further_run() {
+        let started = AtomicU64::new(0);
+        let is_cancelled = || started.fetch_add(1, Ordering::Relaxed) >= 5;
+        let cancelled = SeedRunner { threads: 1, stop_at_failure: false, is_cancelled: &is_cancelled };
+        assert_eq!(reports(&cancelled, 1..99), expected(1..5));
     }
 }
