@@ -331,7 +331,7 @@ impl<M: Machine> TimelineBuilder<'_, M> {
             let removed = before.iter().filter(|(name, _)| fields.iter().all(|(other, _)| other != name));
             let fields: Vec<_> = changed.chain(removed.map(|(name, _)| ((*name).to_owned(), None))).collect();
             if !fields.is_empty() {
-                updates.push(StateUpdate::new(self.lane(node), at.as_micros(), fields));
+                updates.push(StateUpdate { lane: self.lane(node), at_us: at.as_micros(), fields });
             }
         }
         updates

@@ -277,7 +277,8 @@ impl<M: Machine> SimulationDriver<'_, M> {
         if world.host(node).disk.is_crashed() {
             let machine = self.machines[node.0].take();
             self.drop_machine(node, machine);
-            return world.exit_after(node, Duration::ZERO, crashed());
+            world.exit_after(node, Duration::ZERO, crashed());
+            return;
         }
         self.enqueue(world, node, QueuedProcessInput::SyncDone(id, result));
     }

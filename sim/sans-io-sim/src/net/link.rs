@@ -21,7 +21,7 @@ use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 /// A node closes a link after this time without incoming traffic, including replies to keep-alive probes.
-pub const LINK_TIMEOUT: Duration = Duration::from_secs(3);
+const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial and the maximum backoff between connection attempts.
 const BACKOFF_MS: (u64, u64) = (20, 1_000);
 /// The least time after which a pending connection attempt is retried.

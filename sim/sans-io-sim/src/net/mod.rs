@@ -9,7 +9,7 @@ mod pipe;
 mod stream;
 
 pub use channel::LinkFaults;
-pub use link::{LINK_TIMEOUT, LinkConfig, PeerEvent};
+pub use link::{LinkConfig, PeerEvent};
 pub use packet_loss::retransmission_delay;
 pub use pipe::{PipeSegment, SimPipe, SizedPayload};
 pub use stream::{PathFaults, StreamId};

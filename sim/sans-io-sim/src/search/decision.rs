@@ -33,13 +33,6 @@ pub struct FailureRate {
     pub runs: usize,
 }
 
-impl FailureRate {
-    /// `failed` of `runs` repetitions fail if they are reseeded at `from`.
-    pub const fn new(from: Instant, failed: usize, runs: usize) -> Self {
-        FailureRate { from, failed, runs }
-    }
-}
-
 /// The plan for measuring how often a failing run still fails if it is reseeded at various times.
 ///
 /// ```

@@ -144,7 +144,6 @@ pub struct CausalEvent {
 
 /// A change of the state of a node.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct StateUpdate {
     /// The node's column in the diagram, as an index into [`Timeline::lanes`].
     pub lane: usize,
@@ -152,13 +151,6 @@ pub struct StateUpdate {
     pub at_us: u64,
     /// The changed fields with their new values. `None` removes a field.
     pub fields: Vec<(String, Option<String>)>,
-}
-
-impl StateUpdate {
-    /// A change of `fields` at time `at_us` for the node in the diagram's column `lane`.
-    pub const fn new(lane: usize, at_us: u64, fields: Vec<(String, Option<String>)>) -> Self {
-        StateUpdate { lane, at_us, fields }
-    }
 }
 
 impl Timeline {

@@ -199,7 +199,7 @@ where
         if let Some(latest) = self.latest_invocation(node) {
             latest.state = None;
         }
-        if world.schedule_exit(node, Duration::ZERO, ExitReason::Error("the host crashed".to_owned())) {
+        if world.exit_after(node, Duration::ZERO, ExitReason::Error("the host crashed".to_owned())) {
             self.network.powered_off.insert(node);
         }
     }

@@ -6,7 +6,7 @@
 //! the world. A run depends only on its [`SimConfig`] and its system.
 //!
 //! ```text
-//!   WorldConfig ──► World ── start, handle_process_event, on_peer_event, on_server_event ──► System
+//!     SimConfig ──► World ── start, handle_process_event, on_peer_event, on_server_event ──► System
 //!                     ▲                                                                        │
 //!                     └────────── send, connect, write, schedule, record, reach ◄──────────────┘
 //! ```
@@ -82,7 +82,7 @@ mod system;
 mod triggers;
 
 pub use crate::host::{BootEpoch, NodeClock, SimHost};
-pub use crate::net::{LINK_TIMEOUT, LinkConfig, PeerEvent, SizedPayload, StreamId};
+pub use crate::net::{LinkConfig, PeerEvent, SizedPayload, StreamId};
 pub use crate::trace::{TraceEvent, TraceHash};
 pub use bytes::Bytes;
 pub use config::{NetworkConfig, NodeConfig, SimConfig};

@@ -106,12 +106,8 @@ impl<S: System> World<S> {
     }
 
     /// Ends the node's process after `delay`, so that the outputs it has already produced are still sent.
-    pub fn exit_after(&mut self, node: Node, delay: Duration, exit: ExitReason) {
-        self.schedule_exit(node, delay, exit);
-    }
-
-    /// Like [`World::exit_after`]. Returns whether the host will lose power.
-    pub(crate) fn schedule_exit(&mut self, node: Node, delay: Duration, exit: ExitReason) -> bool {
+    /// Returns whether the host will lose power.
+    pub fn exit_after(&mut self, node: Node, delay: Duration, exit: ExitReason) -> bool {
         // Schedule a fault that interrupted the process before the exit, so the history shows the cause
         // first.
         self.schedule_triggered_faults();
