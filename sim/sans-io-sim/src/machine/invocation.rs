@@ -3,6 +3,7 @@
 use super::api::RequestId;
 use crate::host::Node;
 use crate::time::Instant;
+use crate::world::WorldContext;
 use std::sync::Arc;
 
 /// The result of [`Machine::describe`](crate::Machine::describe).
@@ -23,6 +24,15 @@ pub(crate) struct MachineInvocation {
     /// The lines that the call logged, with their times. Unlike the history, this includes lines that a
     /// failed start or the end of the run discards.
     pub(crate) log: Vec<(Instant, String)>,
+}
+
+impl MachineInvocation {
+    /// A call that begins now.
+    pub(crate) fn new<E, R>(context: &WorldContext<E, R>, node: Node, stimulus: InvocationCause) -> Self {
+        let (at, trace_len, history_len) =
+            (context.now(), context.trace_len() as usize, context.history().len());
+        MachineInvocation { at, node, stimulus, trace_len, history_len, state: None, log: Vec::new() }
+    }
 }
 
 /// The event that caused a call into the code under test.

@@ -293,17 +293,7 @@ impl<M: Machine> SimulationDriver<'_, M> {
     ) -> Result<T, ExitReason> {
         let (now, version) = (world.now(), world.version(node));
         if let Some(invocations) = &mut self.invocations {
-            let (trace_len, history_len) =
-                (world.context.trace_len() as usize, world.context.history().len());
-            invocations.push(MachineInvocation {
-                at: now,
-                node,
-                stimulus,
-                trace_len,
-                history_len,
-                state: None,
-                log: Vec::new(),
-            });
+            invocations.push(MachineInvocation::new(&world.context, node, stimulus));
         }
         let (host, process) = (world.host_mut(node).0, &mut self.processes[node.0]);
         let mut io = Io {

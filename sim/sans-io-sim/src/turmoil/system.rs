@@ -321,18 +321,9 @@ where
     fn input(&mut self, world: &World<Self>, node: Node, stimulus: InvocationCause) {
         self.has_input[node.0] = true;
         if let Some(invocations) = &mut self.invocations {
-            let (trace_len, history_len) =
-                (world.context.trace_len() as usize, world.context.history().len());
             let state = Some(("", self.fields[node.0].clone()));
-            invocations.push(MachineInvocation {
-                at: world.now(),
-                node,
-                stimulus,
-                trace_len,
-                history_len,
-                state,
-                log: Vec::new(),
-            });
+            invocations
+                .push(MachineInvocation { state, ..MachineInvocation::new(&world.context, node, stimulus) });
         }
     }
 
