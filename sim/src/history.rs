@@ -25,6 +25,7 @@ pub use packet::{
     Ack, AckReasons, ConnAck, Connect, Disconnect, MessageId, Packet, Publish, QoS, Subscribe, Subscription,
     Unsubscribe, Version, Will,
 };
+pub use sans_io_sim::fault::FaultId;
 pub use socket::SocketTimes;
 pub use state_violation::{StateInvariant, StateViolation};
 
@@ -55,16 +56,6 @@ impl ClientIndex {
 impl fmt::Display for ClientIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "c{}", self.0)
-    }
-}
-
-/// The id of a fault in the scenario's list of faults.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FaultId(pub u32);
-
-impl fmt::Display for FaultId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "f{}", self.0)
     }
 }
 

@@ -4,7 +4,7 @@ use crate::backup::target_scenario;
 use crate::broker_factory::{BrokerFactory, CoreFactory};
 use crate::client::SessionStore;
 use crate::context::{BrokerTimeScheduler, SimContext};
-use crate::history::{BackupEvent, DownReason, EventKind, FaultId, History, Packet, Record, RestoreRun};
+use crate::history::{BackupEvent, DownReason, EventKind, History, Packet, Record, RestoreRun};
 use crate::markers::{CoreHooks, MarkerCounts, ProbeObserver};
 use crate::measure::{MeasurementEnvironment, Measurements};
 use crate::nemesis::BrokerNemesis;
@@ -133,8 +133,8 @@ fn to_record(scenario: &Scenario, entry: HistoryEntry<EventKind>) -> Option<Reco
         HistoryEvent::NodeRefused(node, why) => EventKind::NodeRefused { node: id(node), why },
         HistoryEvent::LinkUp(node, peer) => EventKind::PeerUp { node: id(node), peer: id(peer) },
         HistoryEvent::LinkDown(node, peer) => EventKind::PeerDown { node: id(node), peer: id(peer) },
-        HistoryEvent::FaultStarted(fault, _) => EventKind::FaultStarted { fault: FaultId(fault.0) },
-        HistoryEvent::FaultEnded(fault) => EventKind::FaultEnded { fault: FaultId(fault.0) },
+        HistoryEvent::FaultStarted(fault, _) => EventKind::FaultStarted { fault },
+        HistoryEvent::FaultEnded(fault) => EventKind::FaultEnded { fault },
         HistoryEvent::Healed => EventKind::Healed,
         _ => return None,
     };

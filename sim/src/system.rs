@@ -14,7 +14,7 @@ use crate::broker_factory::BrokerFactory;
 use crate::clients::SimClients;
 use crate::cluster_view::ClusterView;
 use crate::context::{self, BrokerTimeScheduler, NodeEvent, SimContext, SimEvent};
-use crate::history::{self, ClientIndex, ClosedBy, EventKind};
+use crate::history::{ClientIndex, ClosedBy, EventKind};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Measurements, SecurityCosts};
 use crate::monitor::{RunningNode, StateMonitor};
@@ -355,7 +355,7 @@ impl<'a> BrokerSystem<'a> {
 
     /// Looks up a fault by `id`, among the scenario's faults and those that the nemesis has injected.
     fn fault_kind(&self, id: FaultId) -> &FaultKind {
-        let injected = self.nemesis.as_ref().and_then(|nemesis| nemesis.fault(id.0));
+        let injected = self.nemesis.as_ref().and_then(|nemesis| nemesis.fault(id));
         injected.map_or_else(|| fault_kind(self.scenario, id), |fault| &fault.kind)
     }
 
@@ -487,7 +487,7 @@ impl<'a> BrokerSystem<'a> {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 (0..bits).for_each(|_| drop(host.disk.rot_random("messages-", host.rng.stream())));
             }
-            FaultKind::Admin { .. } if has_started => self.administer(world, history::FaultId(id.0), kind),
+            FaultKind::Admin { .. } if has_started => self.administer(world, id, kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));

@@ -26,7 +26,7 @@ pub(crate) fn world_config(scenario: &Scenario) -> SimConfig {
     config.version = FeatureLevel::NEWEST.number().into();
     let schedule = |Fault { id, from, until, kind }: &Fault| {
         ScheduledFault::new(
-            FaultId(id.0),
+            *id,
             time::to_engine(*from),
             until.saturating_since(*from),
             engine_fault(scenario, kind),
@@ -57,7 +57,7 @@ pub(crate) fn engine_node(scenario: &Scenario, node: NodeId) -> Node {
 /// The scenario's fault with this id.
 pub(crate) fn fault_kind(scenario: &Scenario, id: FaultId) -> &FaultKind {
     // A fault's id equals its index, unless faults were removed to minimize a failing scenario.
-    let at_index = scenario.faults.get(id.0 as usize).filter(|fault| fault.id.0 == id.0);
-    let fault = at_index.or_else(|| scenario.faults.iter().find(|fault| fault.id.0 == id.0));
+    let at_index = scenario.faults.get(id.0 as usize).filter(|fault| fault.id == id);
+    let fault = at_index.or_else(|| scenario.faults.iter().find(|fault| fault.id == id));
     &fault.expect("the engine has only the faults of the scenario").kind
 }

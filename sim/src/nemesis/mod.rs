@@ -91,8 +91,8 @@ impl BrokerNemesis {
     }
 
     /// The injected fault with this id.
-    pub(crate) fn fault(&self, id: u32) -> Option<&Fault> {
-        self.faults.get(id.checked_sub(self.first_id)? as usize)
+    pub(crate) fn fault(&self, id: FaultId) -> Option<&Fault> {
+        self.faults.get(id.0.checked_sub(self.first_id)? as usize)
     }
 
     /// The injected step with this id.

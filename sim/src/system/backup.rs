@@ -3,7 +3,7 @@
 use super::BrokerSystem;
 use crate::backup::{BackupAction, BackupCommand, salvage};
 use crate::context::{BrokerTimeScheduler, SimEvent};
-use crate::history::{self, BackupEvent, EventKind};
+use crate::history::{BackupEvent, EventKind};
 use crate::scenario::{Fault, FaultKind};
 use broker_core::internal::admin::backup::ExportRequest;
 use broker_core::internal::backup::{BackupError, BackupRequest, CallError};
@@ -21,7 +21,7 @@ impl BrokerSystem<'_> {
         kind: &FaultKind,
         phase: FaultPhase,
     ) {
-        let (id, now, faults) = (history::FaultId(id.0), world.context.core_now(), &mut self.backup.faults);
+        let (now, faults) = (world.context.core_now(), &mut self.backup.faults);
         if phase == FaultPhase::Ended {
             faults.iter_mut().filter(|fault| fault.id == id).for_each(|fault| fault.until = now);
         } else if phase == FaultPhase::Started {

@@ -11,7 +11,6 @@ use crate::world_config::{engine_fault, engine_node};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::{Input, Output};
 use sans_io_sim::Node;
-use sans_io_sim::fault::FaultId;
 use sans_io_sim::world::World;
 
 /// The client or peer node that an input comes from, or that an output goes to.
@@ -103,7 +102,7 @@ impl BrokerSystem<'_> {
             nemesis.at_point(self.scenario, world.context.core_now(), point)
         {
             let (duration, fault) = (until.saturating_since(*from), engine_fault(self.scenario, kind));
-            world.context.add_fault(FaultId(id.0), time::to_engine(*from), duration, fault);
+            world.context.add_fault(*id, time::to_engine(*from), duration, fault);
         }
         let InjectionSite::Marker(marker) = site else { return };
         for step in nemesis.at_marker(world.context.core_now(), marker, world.context.history()) {
