@@ -44,13 +44,11 @@ pub mod scenario;
 pub mod scenario_driver;
 mod script;
 mod system;
-mod time;
-mod trace;
+pub mod time;
 mod world_config;
 
 pub use broker_factory::{BrokerFactory, CoreFactory};
 pub use markers::{MarkerCounts, ProbeObserver};
 pub use run::{RunOptions, RunOutcome, RunStats, run, run_guided, run_measured, run_probed};
 pub use sans_io_sim::panics;
-pub use sans_io_sim::world::TraceHash;
-pub use trace::TraceEvent;
+pub use sans_io_sim::world::{TraceEvent, TraceHash};

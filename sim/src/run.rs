@@ -11,13 +11,12 @@ use crate::nemesis::BrokerNemesis;
 use crate::scenario::Scenario;
 use crate::system::BrokerSystem;
 use crate::time;
-use crate::trace::TraceEvent;
 use crate::world_config::world_config;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::{install, lower_thresholds, with_election_ticks};
 use broker_core::time::Instant;
 use sans_io_sim::disk::CrashModel;
-use sans_io_sim::world::{HistoryEntry, HistoryEvent, RunEnd, TraceHash, World, WorldRun};
+use sans_io_sim::world::{HistoryEntry, HistoryEvent, RunEnd, TraceEvent, TraceHash, World, WorldRun};
 use sans_io_sim::{Node, StopReason};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -100,11 +99,10 @@ impl RunOutcome {
                 _ => {}
             }
         }
-        let events = run.trace.map(|events| events.into_iter().map(TraceEvent::from).collect());
         RunOutcome {
             history: History { records },
             trace: run.hash,
-            events,
+            events: run.trace,
             states: BTreeMap::new(),
             stats,
             markers: MarkerCounts::default(),

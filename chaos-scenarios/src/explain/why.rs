@@ -8,6 +8,7 @@ use crate::check::trial;
 use broker_core::time::Instant;
 use sans_io_sim::search::{CausalityConclusion, FailureRate, ReseedSamplingPlan};
 use sim::RunOptions;
+use sim::time::{to_core, to_engine};
 
 /// The result of [`why`].
 #[derive(Clone, Debug)]
@@ -37,7 +38,7 @@ pub fn why(
     let cause = judged.cause()?;
     let seen_at = established_at(&case.scenario, &outcome.history, &judged);
     let fails = |at: sans_io_sim::Instant, seed| {
-        let reseed = Some((Instant::from_nanos(at.as_nanos()), seed));
+        let reseed = Some((to_core(at), seed));
         let outcome = case.perform(RunOptions { reseed, ..RunOptions::default() });
         trial::judge(case.family, &case.scenario, &outcome).causes().contains(&cause)
     };
@@ -61,8 +62,4 @@ impl CausalityReport {
     pub(crate) fn conclusion(&self) -> CausalityConclusion {
         CausalityConclusion::of(&self.chances)
     }
-}
-
-fn to_engine(at: Instant) -> sans_io_sim::Instant {
-    sans_io_sim::Instant::from_nanos(at.as_nanos())
 }

@@ -15,6 +15,7 @@ use sans_io_sim::timeline::{
 use sim::TraceEvent;
 use sim::history::{ClientIndex, DownReason, EventKind, Record, group_name};
 use sim::scenario::{FaultKind, Scenario};
+use sim::time::to_core;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The legend for the abbreviated names of clients, messages and faults on the timeline page.
@@ -180,7 +181,7 @@ impl TimelineBuilder<'_> {
             let (Some(client), Some(node)) = (self.lanes.client(*client), node) else { continue };
             let up = matches!(record.kind, EventKind::Sent { .. });
             let other = if up { &mut arrived } else { &mut sent };
-            let other = other.get_mut(conn).and_then(VecDeque::pop_front).map(|(at, _)| micros(at));
+            let other = other.get_mut(conn).and_then(VecDeque::pop_front).map(|(at_us, _)| at_us);
             let here = micros(record.at);
             arrows.push(MessageArrow {
                 from: if up { client } else { node },
@@ -198,10 +199,10 @@ impl TimelineBuilder<'_> {
             let (Some(to), Some(from)) = (self.lanes.client(*client), self.lanes.node(*node)) else {
                 continue;
             };
-            arrows.extend(packets.into_iter().map(|(at, name)| MessageArrow {
+            arrows.extend(packets.into_iter().map(|(sent_us, name)| MessageArrow {
                 from,
                 to,
-                sent_us: micros(at),
+                sent_us,
                 arrived_us: None,
                 label: name.to_owned(),
                 detail: format!("{name} on connection {conn}, which {client} never processed"),
@@ -228,8 +229,8 @@ impl TimelineBuilder<'_> {
                     let sent = under_way.entry((there, here)).or_default();
                     let index = sent.iter().position(|sent| sent.bytes == event.bytes).unwrap_or(0);
                     for (number, frame) in sent.drain(..(index + 1).min(sent.len())).enumerate() {
-                        let arrived = (number == index).then_some(event.at);
-                        arrows.extend(self.frame(there, here, frame, arrived));
+                        let arrived_us = (number == index).then_some(event.at.as_micros());
+                        arrows.extend(self.frame(there, here, frame, arrived_us));
                     }
                 }
                 _ => {}
@@ -247,18 +248,18 @@ impl TimelineBuilder<'_> {
         from: usize,
         to: usize,
         sent: &TraceEvent,
-        arrived: Option<Instant>,
+        arrived_us: Option<u64>,
     ) -> Option<MessageArrow> {
         let what = describe_frame(&sent.bytes)?;
         let message = self.report.trial.finding().and_then(|finding| finding.violation.message);
         let message = message.filter(|tag| mentions(&sent.bytes, tag.to_string().as_bytes()));
-        let before = |index: &&RecordIndex| self.model.at(**index) <= sent.at;
+        let before = |index: &&RecordIndex| self.model.at(**index) <= to_core(sent.at);
         let cause = message.and_then(|_| self.indexes.iter().take_while(before).count().checked_sub(1));
         Some(MessageArrow {
             from,
             to,
-            sent_us: micros(sent.at),
-            arrived_us: arrived.map(micros),
+            sent_us: sent.at.as_micros(),
+            arrived_us,
             label: message.map_or_else(|| what.clone(), |tag| format!("{what} with {tag}")),
             detail: format!("{what}, {} bytes", sent.bytes.len()),
             cause,
@@ -335,7 +336,7 @@ impl TimelineBuilder<'_> {
             let label = lsn.map_or("synced".to_owned(), |lsn| format!("synced to record {lsn}"));
             marks.push(TimelineMark {
                 lane: self.lanes.clients.len() + usize::try_from(host).unwrap_or(0),
-                at_us: micros(event.at),
+                at_us: event.at.as_micros(),
                 kind: "disk",
                 detail: format!("the WAL is {label}"),
                 label,
@@ -403,14 +404,14 @@ const fn is_worth_a_mark(event: &Event) -> bool {
     )
 }
 
-/// The time at which each MQTT packet's last byte appears in these events, by connection.
-fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> {
+/// The time in microseconds at which each MQTT packet's last byte appears in these events, by connection.
+fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(u64, &'static str)>> {
     let mut framings: BTreeMap<ConnId, PacketSplitter> = BTreeMap::new();
-    let mut whole: BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> = BTreeMap::new();
+    let mut whole: BTreeMap<ConnId, VecDeque<(u64, &'static str)>> = BTreeMap::new();
     for event in events.iter().filter(|event| event.kind == kind) {
         let Some(conn) = event.numbers.get(1).map(|conn| ConnId(*conn)) else { continue };
         let names = framings.entry(conn).or_default().push(&event.bytes);
-        whole.entry(conn).or_default().extend(names.into_iter().map(|name| (event.at, name)));
+        whole.entry(conn).or_default().extend(names.into_iter().map(|name| (event.at.as_micros(), name)));
     }
     whole
 }

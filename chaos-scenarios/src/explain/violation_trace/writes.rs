@@ -17,6 +17,7 @@ use broker_core::wal::WalRecord;
 use chaos_checkers::model::Model;
 use sim::TraceEvent;
 use sim::history::{EventKind, MessageId};
+use sim::time::to_core;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A log entry of a traced message or request that a node has written to its WAL.
@@ -40,7 +41,7 @@ pub(super) fn steps(
     trace: &[TraceEvent],
     requests: &BTreeSet<RequestId>,
 ) -> (Vec<TraceStep>, Vec<String>) {
-    let trace = &trace[..trace.partition_point(|event| event.at <= recording.until)];
+    let trace = &trace[..trace.partition_point(|event| to_core(event.at) <= recording.until)];
     let (mut steps, mut writes) = (Vec::new(), Vec::<WalWrite>::new());
     let mut syncs = BTreeMap::<MessageId, Vec<Instant>>::new();
     for (position, event) in trace.iter().enumerate().filter(|(_, event)| event.kind == "persist") {
@@ -48,6 +49,7 @@ pub(super) fn steps(
             unreachable!("a write is traced with four numbers")
         };
         let node = model.scenario.topology.nodes[usize::try_from(host).expect("a host has an index")].node;
+        let written_at = to_core(event.at);
         let record = WalRecord { lsn: Lsn(lsn), body: event.bytes.clone().into() };
         let mut entries = Vec::new();
         if !model.faults.is_cluster() {
@@ -60,13 +62,13 @@ pub(super) fn steps(
             // This WAL record overwrites the Raft group's log from index `first` on.
             let replaced = writes.extract_if(.., |write| {
                 write.node == node
-                    && write.loss.as_ref().is_none_or(|loss| loss.at > event.at)
+                    && write.loss.as_ref().is_none_or(|loss| loss.at > written_at)
                     && write.place.is_some_and(|(shard, index, _)| shard == group && index >= first.0)
             });
             for WalWrite { place, entry, template, .. } in replaced {
                 if !(first.0..).zip(&written).any(|(index, new)| place == Some((group, index, new.term))) {
                     let text = format!("node {node} overwrites {entry} with entries of term {}", head.term);
-                    steps.push(TraceStep { at: event.at, text, ..template });
+                    steps.push(TraceStep { at: written_at, text, ..template });
                 }
             }
             let commands = (first.0..).zip(&written).filter(|(_, it)| it.kind == EntryKind::State);
@@ -83,7 +85,7 @@ pub(super) fn steps(
             let name = place
                 .map_or("an entry".to_owned(), |(shard, index, _)| format!("entry {index} of shard {shard}"));
             let entry = format!("{name} ({})", describe_request(&entry.op, request));
-            let stopped_at = faults::next_stop(model, node, event.at).map(|stop| stop.at);
+            let stopped_at = faults::next_stop(model, node, written_at).map(|stop| stop.at);
             let end = stopped_at.map_or(recording.until, |at| at.min(recording.until));
             let synced_at = sync_of(&trace[position..], end);
             if let Some(tag) = message {
@@ -100,15 +102,15 @@ pub(super) fn steps(
             } else {
                 [StepRelevance::Routine, StepRelevance::Context]
             };
-            let step = TraceStep { request, ..TraceStep::new(event.at, Some(node), roles[0], text) };
+            let step = TraceStep { request, ..TraceStep::new(written_at, Some(node), roles[0], text) };
             let template = TraceStep { role: roles[1], loss: Some(LossKind::Write), ..step.clone() };
             steps.push(TraceStep { messages: message.into_iter().collect(), ..step });
             let (status, lost) = match synced_at {
                 Some(_) => ("was reported as synced", LossKind::Write),
                 None => ("was not reported as synced", LossKind::UnsyncedWrite),
             };
-            let loss =
-                recovery_without(model, node, event.at, record.lsn).filter(|(at, _)| *at <= recording.until);
+            let loss = recovery_without(model, node, written_at, record.lsn)
+                .filter(|(at, _)| *at <= recording.until);
             let loss = loss.map(|(at, crash)| {
                 let text = format!(
                     "node {node} restarts without WAL record {lsn}, which held {entry} and {status}, \
@@ -135,8 +137,10 @@ pub(super) fn steps(
 /// The time at which the disk write `trace[0]` is reported as synced, if that happens by the time `end`.
 fn sync_of(trace: &[TraceEvent], end: Instant) -> Option<Instant> {
     let (host, write) = (trace[0].numbers[0], trace[0].numbers[1]);
-    let mut later = trace.iter().take_while(|event| event.at <= end);
-    later.find(|it| it.kind == "persisted" && it.numbers[0] == host && it.numbers[1] >= write).map(|it| it.at)
+    let mut later = trace.iter().take_while(|event| to_core(event.at) <= end);
+    later
+        .find(|it| it.kind == "persisted" && it.numbers[0] == host && it.numbers[1] >= write)
+        .map(|it| to_core(it.at))
 }
 
 /// Finds the first restart of `node` that lost the WAL record `lsn`, written at the time `at`. Returns the
