@@ -11,7 +11,6 @@ use std::fmt;
 
 /// An administrative command or its result, as the operator saw it.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum AdminEvent {
     /// `node` has received the command of `fault`, which needs a log entry.

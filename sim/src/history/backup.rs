@@ -10,7 +10,6 @@ use std::fmt;
 /// The progress of the operator's backup. In the history of a [`RestoreRun`], the events describe the
 /// restore.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub enum BackupEvent {
     /// The backup or restore command has started.
     Started,
@@ -34,7 +33,6 @@ pub enum BackupEvent {
 
 /// The input and the messages of `quorate backup --data`.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct SalvageReport {
     /// The nodes whose directories the operator had.
     pub directories: Vec<NodeId>,
@@ -50,7 +48,6 @@ pub struct SalvageReport {
 
 /// Consecutive damaged bytes in a data directory.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct DamagedRange {
     /// The owner of the directory.
     pub node: NodeId,
@@ -62,7 +59,6 @@ pub struct DamagedRange {
 
 /// The losses that a salvage has announced. The default is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ReportedLosses {
     /// The shards of which anything may be missing.
     pub missing_shards: BTreeSet<ShardId>,
@@ -87,7 +83,6 @@ impl ReportedLosses {
 
 /// The run of the cluster into which a backup was restored.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoreRun {
     /// The scenario of the restored cluster. Its clients are those of the original run, followed by one that
     /// reads the retained messages and then publishes to every topic.

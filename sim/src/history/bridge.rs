@@ -8,7 +8,6 @@ use std::fmt;
 
 /// An observation by the operator of bridged sites.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub enum BridgeEvent {
     /// The operator has found a dead letter.
     DeadLetter {
@@ -32,7 +31,6 @@ pub enum BridgeEvent {
 
 /// The operator's action on a dead letter. A command is recorded when it is submitted, so it may fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub enum DeadLetterAction {
     /// The operator queues the message again, and deletes the dead letter if that succeeds.
     Resent,

@@ -6,7 +6,6 @@ use serde::Serialize;
 /// The true times at which a node's process used the socket of one connection. They come from the simulated
 /// network, and not from the broker's reports.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct SocketTimes {
     /// When a process accepted the connection. `None` if the node was down, or the handshake never arrived.
     pub accepted_at: Option<Instant>,

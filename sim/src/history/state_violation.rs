@@ -4,7 +4,6 @@ use serde::Serialize;
 
 /// A violation that the simulator saw in the state of a node or on its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct StateViolation {
     /// The invariant.
     pub invariant: StateInvariant,
@@ -21,7 +20,6 @@ impl StateViolation {
 
 /// An invariant of the broker's internal state. `docs/reference/invariants.md` states each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub enum StateInvariant {
     /// A replica's state equals a replay of the committed log.
     ReplicasAgree,
