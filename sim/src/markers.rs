@@ -88,15 +88,12 @@ impl CoreHooks {
         self.observer.iter().for_each(|observer| observer.borrow_mut().on_start(node));
     }
 
-    /// Attributes the coverage markers and buggify points that are reached from now on to `node`.
-    pub(crate) fn enter(&self, node: NodeId) {
+    /// Attributes the coverage markers and buggify points that are reached from now on to `node`, and gives
+    /// trace events (probes) the timestamp `now`.
+    pub(crate) fn enter(&self, node: NodeId, now: Instant) {
         self.node.set(Some(node));
-        self.latest.borrow_mut().clear();
-    }
-
-    /// Sets the timestamp of the trace events (probes) that are recorded from now on.
-    pub(crate) fn set_time(&self, now: Instant) {
         self.now.set(now);
+        self.latest.borrow_mut().clear();
     }
 
     pub(crate) fn take_latest(&self) -> Vec<Marker> {

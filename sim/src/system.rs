@@ -87,8 +87,7 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
-        self.hooks.enter(self.id(node));
-        self.hooks.set_time(world.context.core_now());
+        self.hooks.enter(self.id(node), world.context.core_now());
         let id = self.id(node);
         self.hooks.on_start(id);
         if let Some(copy) = self.restores.get(&id) {
@@ -386,8 +385,7 @@ impl<'a> BrokerSystem<'a> {
     /// Lets a process handle an event. Outputs that precede a failure are still sent.
     fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), ExitReason> {
         let mut outputs = std::mem::take(&mut self.outputs);
-        self.hooks.enter(self.id(node));
-        self.hooks.set_time(world.context.core_now());
+        self.hooks.enter(self.id(node), world.context.core_now());
         let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
         if self.processes[node.0].as_deref_mut().is_some_and(Process::take_has_turned) {
             self.sockets.on_turn(world.context.core_now(), node);

@@ -8,7 +8,7 @@
 //! Clients with the same MQTT client identifier share one store, like two processes of one
 //! application. Only the client whose connection owns the store uses it.
 
-use crate::history::{MessageId, Publish};
+use crate::history::Publish;
 use crate::scenario::StepId;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -180,16 +180,15 @@ impl SessionStore {
         releases.chain(publishes.into_iter().map(Box::new).map(ResendPacket::Publish)).collect()
     }
 
-    /// Abandons all in-flight exchanges, because the broker has no session or must discard it. Returns the
-    /// identifiers (tags) of the unacknowledged outgoing messages, which may or may not be delivered.
-    pub(crate) fn discard(&mut self) -> Vec<MessageId> {
+    /// Abandons all in-flight exchanges, because the broker has no session or must discard it.
+    pub(crate) fn discard(&mut self) {
         self.incoming.clear();
         if let Some(abandoned) = &mut self.abandoned {
             abandoned.extend(
                 self.outgoing.iter().filter(|out| out.progress == PublishProgress::Published).cloned(),
             );
         }
-        std::mem::take(&mut self.outgoing).iter().filter_map(|out| out.publish.tag()).collect()
+        self.outgoing.clear();
     }
 
     /// Takes the publishes to repeat in a new session, oldest first.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(crate) struct AdminRequests {
     /// The backup requests to submit in the next event loop iteration, each with its sequence number.
-    queued: Vec<(u64, BackupRequest)>,
+    pub(super) queued: Vec<(u64, BackupRequest)>,
     /// The latest submitted backup request. Responses to earlier requests are no longer awaited.
     submitted: Option<(u64, RequestId)>,
     response: Option<(u64, BackupReply)>,
@@ -33,10 +33,6 @@ pub(crate) struct AdminRequests {
 }
 
 impl AdminRequests {
-    pub(super) fn enqueue(&mut self, step: u64, request: BackupRequest) {
-        self.queued.push((step, request));
-    }
-
     /// Submits the queued requests to the core.
     pub(super) fn submit(&mut self, broker: &mut dyn Broker, now: Instant) {
         for command in self.commands.drain(..) {
@@ -90,7 +86,7 @@ impl AdminRequests {
     }
 
     /// Takes the response to the backup request with the sequence number `step`.
-    pub(super) fn take_response(&mut self, step: u64) -> Option<BackupReply> {
+    pub(crate) fn take_response(&mut self, step: u64) -> Option<BackupReply> {
         self.response.take().filter(|(of, _)| *of == step).map(|(_, response)| response)
     }
 }

@@ -12,7 +12,6 @@ use super::protection::InjectedLimits;
 use super::segment_audit::SegmentAudit;
 use super::segment_io::SegmentIo;
 use super::trace::{trace_event, trace_input};
-use crate::backup::BackupReply;
 use crate::broker_factory::BrokerFactory;
 use crate::context::NodeEvent;
 use crate::history::EventKind;
@@ -206,13 +205,8 @@ impl Process {
 
     /// Queues a request of the operator's backup or restore command. `step` is the request's sequence number.
     pub(crate) fn submit(&mut self, cx: &mut NodeContext<'_>, step: u64, request: BackupRequest) {
-        self.admin.enqueue(step, request);
+        self.admin.queued.push((step, request));
         self.schedule_turn(cx);
-    }
-
-    /// Takes the response to the backup or restore request with the sequence number `step`.
-    pub(crate) fn take_response(&mut self, step: u64) -> Option<BackupReply> {
-        self.admin.take_response(step)
     }
 
     /// Queues changes of the replicated settings.

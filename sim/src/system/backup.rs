@@ -131,7 +131,7 @@ impl BrokerSystem<'_> {
         let (Some(command), Some(process)) = (&mut self.backup.command, &mut self.processes[node.0]) else {
             return;
         };
-        if let Some(response) = process.take_response(command.step()) {
+        if let Some(response) = process.admin.take_response(command.step()) {
             let delay = command.on_response(response);
             world.context.schedule_in(delay, SimEvent::Backup(command.step()));
         }
