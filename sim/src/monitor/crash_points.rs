@@ -5,6 +5,7 @@
 //! So the monitor copies the disk just before a sync, when the most changes are unsynced, cuts the power of
 //! the copy, and recovers it.
 
+use super::CheckResult;
 use super::journal::WalJournal;
 use crate::disk::SimDisk;
 use crate::history::{StateInvariant, StateViolation};
@@ -40,7 +41,7 @@ pub(super) struct CrashPoint {
 
 impl CrashPoint {
     /// Checks the recovery of the disk against the `journal` of its node.
-    pub(super) fn check(self, journal: &WalJournal) -> Result<(), StateViolation> {
+    pub(super) fn check(self, journal: &WalJournal) -> CheckResult {
         let CrashPoint { node, segment_bytes, after: (call, file), disk } = self;
         journal.check_disk(node, segment_bytes, disk).map_err(|problem| {
             let message = format!(

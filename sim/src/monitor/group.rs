@@ -1,5 +1,6 @@
 //! The history of one Raft group over all nodes: its leaders, votes, entries and configurations.
 
+use super::CheckResult;
 use super::reference::{GroupStateMachine, ReferenceReplay};
 use crate::history::StateInvariant::{ElectionSafety, LogMatching, MembershipAgrees};
 use crate::history::{StateViolation, group_name};
@@ -80,12 +81,7 @@ impl GroupHistory {
         self.configuration_at(self.reference.last())
     }
 
-    pub(super) fn on_leader(
-        &mut self,
-        node: NodeId,
-        term: Term,
-        raft: RaftView<'_>,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn on_leader(&mut self, node: NodeId, term: Term, raft: RaftView<'_>) -> CheckResult {
         let name = &self.reference.name;
         let first = *self.leaders.entry(term).or_insert(node);
         if first != node {
@@ -103,12 +99,7 @@ impl GroupHistory {
         Ok(())
     }
 
-    pub(super) fn on_vote(
-        &mut self,
-        voter: NodeId,
-        term: Term,
-        candidate: NodeId,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn on_vote(&mut self, voter: NodeId, term: Term, candidate: NodeId) -> CheckResult {
         let first = *self.votes.entry((term, voter)).or_insert(candidate);
         if first != candidate {
             let name = &self.reference.name;
@@ -121,12 +112,7 @@ impl GroupHistory {
     }
 
     /// Notes that `entry` is durable on `node`.
-    pub(super) fn on_stored(
-        &mut self,
-        node: NodeId,
-        index: LogIndex,
-        entry: &LogEntry,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn on_stored(&mut self, node: NodeId, index: LogIndex, entry: &LogEntry) -> CheckResult {
         let (other, known) = self.entries.entry((index, entry.term)).or_insert_with(|| (node, entry.clone()));
         if known != entry {
             let (name, term) = (&self.reference.name, entry.term);
@@ -139,12 +125,7 @@ impl GroupHistory {
     }
 
     /// Notes that `node` has applied a durable entry. All earlier entries must be applied somewhere.
-    pub(super) fn on_applied(
-        &mut self,
-        node: NodeId,
-        index: LogIndex,
-        term: Term,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn on_applied(&mut self, node: NodeId, index: LogIndex, term: Term) -> CheckResult {
         let name = &self.reference.name;
         match self.term_at(index) {
             Some(committed) if committed == term => return Ok(()),

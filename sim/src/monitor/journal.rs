@@ -1,5 +1,6 @@
 //! A copy of everything that a node has written to its WAL, against which recovery is checked.
 
+use super::CheckResult;
 use crate::disk::SimDisk;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::ids::{Lsn, NodeId};
@@ -128,12 +129,7 @@ impl WalJournal {
 
     /// Recovers a copy of `disk` after a power loss, at exponentially growing intervals. This verifies
     /// the WAL's report that data is durable.
-    pub(super) fn try_recovery(
-        &mut self,
-        node: NodeId,
-        segment_bytes: u64,
-        disk: &Disk,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn try_recovery(&mut self, node: NodeId, segment_bytes: u64, disk: &Disk) -> CheckResult {
         self.occasions += 1;
         if !self.occasions.is_power_of_two() {
             return Ok(());
@@ -148,12 +144,7 @@ impl WalJournal {
 
     /// Checks the fallback after a new snapshot is stored: if the WAL has kept an older snapshot, it must
     /// survive the corruption of the new one. Tries the 1st, 4th, 16th ... replacement on a copy of `disk`.
-    pub(super) fn try_fallback(
-        &mut self,
-        node: NodeId,
-        segment_bytes: u64,
-        disk: &Disk,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn try_fallback(&mut self, node: NodeId, segment_bytes: u64, disk: &Disk) -> CheckResult {
         self.replacements += 1;
         if !self.replacements.is_power_of_two() || self.replacements.ilog2() % 2 == 1 {
             return Ok(());

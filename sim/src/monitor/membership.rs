@@ -4,6 +4,7 @@
 //! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
 //! transition. The rules here are independent of that code.
 
+use super::CheckResult;
 use super::group::{GroupHistory, describe};
 use super::replica::{DivergenceContext, ReplicaTracker};
 use crate::history::StateInvariant::MembershipAgrees;
@@ -18,11 +19,7 @@ use std::collections::BTreeMap;
 pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
 
 /// Checks that the `entries` that `node` appends as the current leader promote only caught-up learners.
-pub(super) fn check_promotions(
-    node: NodeId,
-    entries: &[LogEntry],
-    history: &GroupHistory,
-) -> Result<(), StateViolation> {
+pub(super) fn check_promotions(node: NodeId, entries: &[LogEntry], history: &GroupHistory) -> CheckResult {
     let changes = entries.iter().filter(|entry| {
         entry.kind == EntryKind::Members
             && history.leaders.last_key_value() == Some((&entry.term, &node))
@@ -107,7 +104,7 @@ pub(super) fn check_metadata(
     earlier: Option<&ClusterMetadata>,
     metadata: &ClusterMetadata,
     groups: &BTreeMap<ShardId, GroupHistory>,
-) -> Result<(), StateViolation> {
+) -> CheckResult {
     let checked = metadata.assignments().iter().try_for_each(|(group, assignment)| {
         let before = earlier.and_then(|earlier| earlier.assignments().get(group));
         check_assignment(before, assignment, metadata, groups.get(group))

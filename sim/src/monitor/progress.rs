@@ -3,6 +3,7 @@
 //! The outstanding items are listed periodically. An item that stays in the list for too long, while
 //! no node or link changes, is stuck or leaked.
 
+use super::CheckResult;
 use super::cluster::ClusterMonitor;
 use super::group::{GroupHistory, describe};
 use super::membership::CAUGHT_UP_ENTRIES;
@@ -254,12 +255,7 @@ impl ProgressMonitor {
 
     /// Updates the set of unfinished work items, and fails if an item has been pending for longer than
     /// `limit`. A lagging replica is reported first, because other work may wait for it.
-    pub(super) fn update(
-        &mut self,
-        now: Instant,
-        limit: Duration,
-        items: OutstandingWork,
-    ) -> Result<(), StateViolation> {
+    pub(super) fn update(&mut self, now: Instant, limit: Duration, items: OutstandingWork) -> CheckResult {
         self.0.retain(|item, _| items.0.contains_key(item));
         let mut overdue = None;
         for (item, (invariant, extra)) in items.0 {

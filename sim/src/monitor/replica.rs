@@ -1,5 +1,6 @@
 //! Tracks one replica, and compares its state with a reference replay of the committed log.
 
+use super::CheckResult;
 use super::appends::GroupRecords;
 use super::group::GroupHistory;
 use super::image::ReplayedReplica;
@@ -140,7 +141,7 @@ impl ReplicaTracker {
         node: NodeId,
         replica: ReplicaView<'_>,
         reference: &mut ReferenceReplay,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         let index = replica.applied;
         let (sessions, messages) = match replica.state {
             StateView::Shard(state) => state.counts(),
@@ -179,7 +180,7 @@ pub(super) fn check_applied(
     durable: Option<&ReplayedReplica>,
     appends: GroupRecords<'_>,
     history: &mut GroupHistory,
-) -> Result<(), StateViolation> {
+) -> CheckResult {
     let (name, commit) = (&history.reference.name, raft.commit());
     if !(before..=commit).contains(&applied) {
         let message = format!(

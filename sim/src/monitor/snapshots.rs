@@ -1,6 +1,7 @@
 //! Restores each snapshot when it is written, and compares the result with the state that it claims to
 //! hold.
 
+use super::CheckResult;
 use super::difference::FirstDifference;
 use super::group::{GroupHistory, describe};
 use super::image::ReplayedNode;
@@ -28,7 +29,7 @@ impl SnapshotCheck {
         index: LogIndex,
         chunks: &[Bytes],
         reference: &mut ReferenceReplay,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         if index > reference.last() {
             let (name, last) = (&reference.name, reference.last());
             let restored = GroupStateMachine::restore(group, self.placement, chunks).ok();
@@ -74,7 +75,7 @@ impl SnapshotCheck {
         base: &SnapshotMeta,
         chunks: &[Bytes],
         history: &mut GroupHistory,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         self.state(group, base.index, chunks, &mut history.reference)?;
         let (name, index) = (&history.reference.name, base.index);
         if let Some(term) = history.term_at(index).filter(|term| *term != base.term) {
@@ -99,7 +100,7 @@ impl SnapshotCheck {
         snapshot: &MemberSnapshot,
         image: &ReplayedNode,
         groups: &mut BTreeMap<ShardId, GroupHistory>,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         if snapshot.own_state != image.own_state {
             let FirstDifference { field, values } =
                 FirstDifference::between("node", &image.own_state, &snapshot.own_state);

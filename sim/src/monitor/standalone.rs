@@ -1,5 +1,6 @@
 //! Checks a node that stores its state alone: a single node, or a node of a federation.
 
+use super::CheckResult;
 use super::journal::WalJournal;
 use super::reference::{GroupStateMachine, ReferenceReplay, operation_name};
 use super::replica::{BaseStateOrigin, ReplicaTracker};
@@ -36,7 +37,7 @@ impl StandaloneMonitor {
         recovered: &Recovered,
         journal: &WalJournal,
         replica: ReplicaView<'_>,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         let (node, last) = (self.node, LogIndex(journal.last().0));
         self.reference.truncate(last);
         if replica.applied != last {
@@ -59,7 +60,7 @@ impl StandaloneMonitor {
         outputs: &[Output],
         journal: &WalJournal,
         replica: ReplicaView<'_>,
-    ) -> Result<(), StateViolation> {
+    ) -> CheckResult {
         while let Some(body) = journal.body(Lsn(self.reference.last().0 + 1)) {
             self.reference.push(Some(body.clone()));
         }
@@ -80,11 +81,11 @@ impl StandaloneMonitor {
         Ok(())
     }
 
-    pub(super) fn compare(&mut self, replica: ReplicaView<'_>) -> Result<(), StateViolation> {
+    pub(super) fn compare(&mut self, replica: ReplicaView<'_>) -> CheckResult {
         self.tracker.compare(self.node, replica, &mut self.reference)
     }
 
-    fn check_applied(&self, journal: &WalJournal, applied: LogIndex) -> Result<(), StateViolation> {
+    fn check_applied(&self, journal: &WalJournal, applied: LogIndex) -> CheckResult {
         let (node, before, last) = (self.node, self.tracker.applied, self.reference.last());
         if !(before..=last).contains(&applied) {
             let message = format!(
