@@ -11,9 +11,9 @@ const SOON_MAX: usize = 32;
 /// Future events, in the order of their times. Events for the same time happen in the order in
 /// which they were scheduled.
 #[derive(Debug)]
-pub struct EventQueue<E> {
+pub(crate) struct EventQueue<E> {
     /// The current simulated time.
-    pub now: Instant,
+    pub(crate) now: Instant,
     /// A short sorted list of the earliest events, with the next event last. It bypasses the heap `later`,
     /// where each imminent event would be sifted past all pending timers on both push and pop.
     soon: Vec<ScheduledEvent<E>>,
@@ -36,7 +36,7 @@ impl<E> Default for EventQueue<E> {
 
 impl<E> EventQueue<E> {
     /// Schedules `event` for `at`, or for now if `at` is past.
-    pub fn schedule(&mut self, at: Instant, event: impl Into<E>) {
+    pub(crate) fn schedule(&mut self, at: Instant, event: impl Into<E>) {
         self.scheduled += 1;
         let at = at.max(self.now);
         let entry = ScheduledEvent { at, number: self.scheduled, event: event.into() };
@@ -65,24 +65,24 @@ impl<E> EventQueue<E> {
     }
 
     /// Schedules `event` for `delay` from now.
-    pub fn after(&mut self, delay: Duration, event: impl Into<E>) {
+    pub(crate) fn after(&mut self, delay: Duration, event: impl Into<E>) {
         self.schedule(self.now + delay, event);
     }
 
     /// Advances time to the next event. Returns `None` if no event is left until `end`.
-    pub fn next(&mut self, end: Instant) -> Option<E> {
+    pub(crate) fn next(&mut self, end: Instant) -> Option<E> {
         let entry = self.pop().filter(|entry| entry.at <= end)?;
         self.now = entry.at;
         Some(entry.event)
     }
 
     /// When the next event is due.
-    pub fn next_at(&self) -> Option<Instant> {
+    pub(crate) fn next_at(&self) -> Option<Instant> {
         self.soon.last().or_else(|| Some(&self.later.peek()?.0)).map(|entry| entry.at)
     }
 
     /// Removes and returns the next event if it is already due. This does not advance the time.
-    pub fn take_due(&mut self) -> Option<E> {
+    pub(crate) fn take_due(&mut self) -> Option<E> {
         self.next_at().filter(|at| *at <= self.now)?;
         self.pop().map(|entry| entry.event)
     }

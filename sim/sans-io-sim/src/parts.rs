@@ -1,4 +1,3 @@
 //! Building blocks of the engine, for tests that model a single component.
 
-pub use crate::event_queue::EventQueue;
 pub use crate::net::{PipeSegment, SimPipe};
