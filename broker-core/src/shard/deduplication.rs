@@ -155,24 +155,23 @@ mod tests {
         CachedResponse { verdict: ApplyResult::OutOfTurn { expected }, awaits: Vec::new() }
     }
 
+    #[track_caller]
+    fn assert_skipped(streams: &DedupTable, stamp: SequenceStamp, result: ApplyResult) {
+        assert_eq!(streams.check_sequence(stamp), SequenceCheck::Skip(result));
+    }
+
     #[test]
     fn request_is_applied_once_and_in_order() {
         let (mut streams, first) = (DedupTable::default(), gateway(1, 0));
         assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::First(first));
         streams.applied(stamp(first, 1, 0), response(101));
-        assert_eq!(
-            streams.check_sequence(stamp(first, 3, 0)),
-            SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 2 })
-        );
-        assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(response(101).verdict));
+        assert_skipped(&streams, stamp(first, 3, 0), ApplyResult::OutOfTurn { expected: 2 });
+        assert_skipped(&streams, stamp(first, 1, 0), response(101).verdict);
         assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Next);
         streams.applied(stamp(first, 2, 0), response(102));
         streams.applied(stamp(first, 3, 2), response(103));
-        assert_eq!(
-            streams.check_sequence(stamp(first, 1, 0)),
-            SequenceCheck::Skip(ApplyResult::AnsweredBefore)
-        );
-        assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(response(102).verdict));
+        assert_skipped(&streams, stamp(first, 1, 0), ApplyResult::AnsweredBefore);
+        assert_skipped(&streams, stamp(first, 2, 0), response(102).verdict);
         assert_eq!(streams.last_sequence(RequestSender::Gateway(first)), 3);
     }
 
@@ -180,10 +179,7 @@ mod tests {
     fn lost_first_request_is_requested_again() {
         let mut streams = DedupTable::default();
         for new in [gateway(1, 0), gateway(1, 1), gateway(2, 0)] {
-            assert_eq!(
-                streams.check_sequence(stamp(new, 2, 1)),
-                SequenceCheck::Skip(ApplyResult::OutOfTurn { expected: 1 })
-            );
+            assert_skipped(&streams, stamp(new, 2, 1), ApplyResult::OutOfTurn { expected: 1 });
             assert_eq!(
                 streams.check_sequence(stamp(new, 3, 2)),
                 SequenceCheck::Skip(ApplyResult::UnknownProducer),
@@ -208,22 +204,13 @@ mod tests {
     fn dropped_or_superseded_gateway_stays_fenced() {
         let mut streams = DedupTable::default();
         streams.applied(stamp(gateway(2, 0), 1, 0), response(1));
-        assert_eq!(
-            streams.check_sequence(stamp(gateway(1, 9), 1, 0)),
-            SequenceCheck::Skip(ApplyResult::UnknownProducer)
-        );
+        assert_skipped(&streams, stamp(gateway(1, 9), 1, 0), ApplyResult::UnknownProducer);
         assert_eq!(streams.check_sequence(stamp(gateway(2, 1), 1, 0)), SequenceCheck::First(gateway(2, 1)));
         streams.drop_gateway(gateway(2, 1));
         assert_eq!(streams.gateways().count(), 0);
         for fenced in [gateway(2, 0), gateway(2, 1)] {
-            assert_eq!(
-                streams.check_sequence(stamp(fenced, 1, 0)),
-                SequenceCheck::Skip(ApplyResult::UnknownProducer)
-            );
-            assert_eq!(
-                streams.check_sequence(stamp(fenced, 2, 0)),
-                SequenceCheck::Skip(ApplyResult::UnknownProducer)
-            );
+            assert_skipped(&streams, stamp(fenced, 1, 0), ApplyResult::UnknownProducer);
+            assert_skipped(&streams, stamp(fenced, 2, 0), ApplyResult::UnknownProducer);
         }
         assert_eq!(streams.check_sequence(stamp(gateway(3, 0), 1, 0)), SequenceCheck::First(gateway(3, 0)));
     }

@@ -296,16 +296,13 @@ impl RetainedCursors {
 mod tests {
     use super::{
         CursorsOfQueue, DestinationQueue, GatewayId, Offset, QueuePos, RetainedCursor, RetainedTopics,
-        SessionId, TopicFilter, TopicName,
+        SessionId, TopicName,
     };
     use crate::base::format::tests::check_golden_nested;
+    use crate::shard::tests::filter;
 
     fn topic(text: &str) -> TopicName {
         TopicName::parse(text.into()).expect("valid")
-    }
-
-    fn filter(text: &str) -> TopicFilter {
-        TopicFilter::parse(&text.into()).expect("valid")
     }
 
     #[test]

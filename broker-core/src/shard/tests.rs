@@ -41,9 +41,9 @@ use crate::topic::{TopicFilter, TopicName};
 use std::fmt;
 use std::rc::Rc;
 
-/// An `AttachAs` operation, which requires feature level [`FeatureLevel::OWNED_SESSIONS`].
-pub(crate) fn attach_as(user: &'static str) -> Op {
-    let attach = AttachOp {
+/// The CONNECT of a durable session.
+pub(super) fn attach_op() -> AttachOp {
+    AttachOp {
         client_id: "sensor 1".into(),
         clean_start: false,
         expiry_s: 300,
@@ -51,9 +51,52 @@ pub(crate) fn attach_as(user: &'static str) -> Op {
         will: None,
         old: TakeoverDeliveryState::Unknown,
         expected: AttachPrecondition::Anything,
-    };
+    }
+}
+
+/// An `AttachAs` operation, which requires feature level [`FeatureLevel::OWNED_SESSIONS`].
+pub(crate) fn attach_as(user: &'static str) -> Op {
+    attach_op_as(user, attach_op())
+}
+
+pub(super) fn attach_op_as(user: &'static str, attach: AttachOp) -> Op {
     let claim = OwnerClaim { user: SessionOwner::User(user.into()), takes_anonymous: true };
     Op::AttachAs { claim, attach: Box::new(attach) }
+}
+
+pub(super) fn filter(text: &str) -> TopicFilter {
+    TopicFilter::parse(&text.into()).expect("valid")
+}
+
+/// A SUBSCRIBE to one filter with QoS 1.
+pub(super) fn subscribe(session: FencingToken, text: &str) -> Op {
+    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+    Op::Subscribe { session, subscription_id: None, filters: vec![(filter(text), options)] }
+}
+
+pub(super) fn apply(state: &mut ShardState, op: Op) -> ApplyResult {
+    apply_at(state, WallTime::default(), op)
+}
+
+pub(super) fn apply_at(state: &mut ShardState, at: WallTime, op: Op) -> ApplyResult {
+    state.apply(&ShardEntry { at, stamp: None, op }, &mut Vec::new())
+}
+
+/// The session of an attach, which must have succeeded.
+#[track_caller]
+pub(super) fn attached(result: &ApplyResult) -> FencingToken {
+    match result {
+        ApplyResult::Attached { session, .. } => *session,
+        other => panic!("the attach was refused: {other:?}"),
+    }
+}
+
+/// Restores a snapshot of `state`, and asserts that the copy is equal.
+#[track_caller]
+pub(super) fn round_trip(state: &ShardState) -> ShardState {
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    assert_eq!(state.first_difference(&restored).map(|(part, ..)| part), None);
+    restored
 }
 
 pub(super) fn message() -> Message {
@@ -77,7 +120,7 @@ fn migration_chunk() -> MigrationChunk {
         slots: vec![QueueSlot::Waiting(queued), QueueSlot::Received],
         messages: vec![message().into()],
         inbound: PacketId::new(7).into_iter().collect(),
-        subscriptions: vec![(TopicFilter::parse(&"t".into()).expect("valid"), subscription)],
+        subscriptions: vec![(filter("t"), subscription)],
     }
 }
 
@@ -90,8 +133,7 @@ fn publish_again(session: FencingToken) -> Op {
 
 /// Rules that deny one topic.
 pub(super) fn read_rules() -> Option<Rc<ReadRules>> {
-    let filter = TopicFilter::parse(&"t".into()).expect("valid");
-    let rules = vec![AclEntry { allow: false, action: Action::Subscribe, filter }];
+    let rules = vec![AclEntry { allow: false, action: Action::Subscribe, filter: filter("t") }];
     ReadRules::of(&Permissions { rules, otherwise: true })
 }
 
@@ -106,10 +148,7 @@ fn a_migration_extends_the_expiry_of_a_leftover_session() {
     for (seconds, op) in
         [(0, Op::Level(FeatureLevel::THIRD)), (0, adopt(migration_chunk())), (200, adopt(migration_chunk()))]
     {
-        state.apply(
-            &ShardEntry { at: WallTime::from_millis(seconds * 1_000), stamp: None, op },
-            &mut Vec::new(),
-        );
+        apply_at(&mut state, WallTime::from_millis(seconds * 1_000), op);
     }
     state.check();
     let session = state.session_of("sensor 1").expect("the import creates the session");
@@ -119,17 +158,15 @@ fn a_migration_extends_the_expiry_of_a_leftover_session() {
 #[test]
 fn migrated_queue_keeps_its_positions() {
     let mut state = ShardState::standalone();
-    let mut apply =
-        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
     let next = |base: u64, sent: u64| MigrationChunk {
         base: QueuePos(base),
         sent: QueuePos(sent),
         ..migration_chunk()
     };
-    assert_eq!(apply(adopt(next(300, 302))), ApplyResult::Applied);
-    assert_eq!(apply(adopt(next(302, 303))), ApplyResult::Applied);
+    assert_eq!(apply(&mut state, adopt(next(300, 302))), ApplyResult::Applied);
+    assert_eq!(apply(&mut state, adopt(next(302, 303))), ApplyResult::Applied);
     let elsewhere = next(900, 901);
-    assert_eq!(apply(adopt(elsewhere)), ApplyResult::Applied, "from a third node");
+    assert_eq!(apply(&mut state, adopt(elsewhere)), ApplyResult::Applied, "from a third node");
     state.check();
     let session = state.session_of("sensor 1").expect("the import creates the session");
     assert_eq!((session.expiry_s, session.gateway), (300, None));
@@ -151,11 +188,10 @@ fn migrated_session_keeps_its_subscriptions_beyond_the_limit_from_level_3() {
         let mut state = ShardState::standalone();
         let mut chunk = migration_chunk();
         let subscription = chunk.subscriptions[0].1;
-        let filters = ["u", "v"].map(|filter| TopicFilter::parse(&filter.into()).expect("valid"));
-        chunk.subscriptions.extend(filters.map(|filter| (filter, subscription)));
+        chunk.subscriptions.extend(["u", "v"].map(|text| (filter(text), subscription)));
         let limits = crate::base::limits::Limits { subscriptions_max: 1, ..Default::default() };
         for op in [Op::Boot(QueueLimits::from(&limits)), Op::Level(level), adopt(chunk)] {
-            state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+            apply(&mut state, op);
         }
         state.check();
         let session = state.session_of("sensor 1").expect("the import creates the session");
@@ -226,21 +262,20 @@ fn op_and_verdict_encodings_are_stable() {
         expiry_s: None,
         due: due.expect("closed above"),
     };
-    check_golden_nested("PeerOp", &[("PublishDue", will)]);
-    check_golden_nested(
-        "PeerOp",
-        &[("ReadRules", CrossShardOp::ReadRules { session_id: session.session_id, rules: read_rules() })],
-    );
-    check_golden_nested("Verdict", &[("NotOwner", ApplyResult::NotOwner { owner: SessionOwner::Anonymous })]);
-    check_golden_nested(
-        "Verdict",
-        &[("QueueFull", ApplyResult::QueueFull), ("PartlyFenced", ApplyResult::PartlyFenced(vec![session]))],
-    );
-    check_golden_nested("Verdict", &[("BehindRefusal", ApplyResult::BehindRefusal)]);
-    check_golden_nested(
-        "PeerOp",
-        &[("CleanMember", CrossShardOp::CleanMember { session_id: session.session_id })],
-    );
+    let session_id = session.session_id;
+    let peer_ops = [
+        ("PublishDue", will),
+        ("ReadRules", CrossShardOp::ReadRules { session_id, rules: read_rules() }),
+        ("CleanMember", CrossShardOp::CleanMember { session_id }),
+    ];
+    check_golden_nested("PeerOp", &peer_ops);
+    let verdicts = [
+        ("NotOwner", ApplyResult::NotOwner { owner: SessionOwner::Anonymous }),
+        ("QueueFull", ApplyResult::QueueFull),
+        ("PartlyFenced", ApplyResult::PartlyFenced(vec![session])),
+        ("BehindRefusal", ApplyResult::BehindRefusal),
+    ];
+    check_golden_nested("Verdict", &verdicts);
     check_golden_nested("Overflow", &[("RefuseIfAllFull", Overflow::RefuseIfAllFull)]);
     check_golden_nested::<QueueSlot>("Slot", &[]);
     check_golden_nested::<CachedResponse>("Answered", &[]);
@@ -289,14 +324,8 @@ fn snapshot_round_trips_at_every_feature_level() {
         let stamp = SequenceStamp { producer: RequestSender::Gateway(gateway), sequence, answered: 1 };
         state.apply(&ShardEntry { at, stamp: Some(stamp), op }, &mut Vec::new())
     };
-    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
-        panic!("the first attach must succeed")
-    };
-    apply(Op::SubscribeClean {
-        filter: TopicFilter::parse(&"t".into()).expect("valid"),
-        retained: false,
-        tag: 1,
-    });
+    let session = attached(&apply(attach_as("alice")));
+    apply(Op::SubscribeClean { filter: filter("t"), retained: false, tag: 1 });
     assert_eq!(apply(publish_again(session)), ApplyResult::Accepted { matched: true });
     assert_eq!(
         apply(Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
@@ -305,7 +334,7 @@ fn snapshot_round_trips_at_every_feature_level() {
     let decode = |state: &ShardState| read(&state.snapshot()).expect("a fresh snapshot decodes");
     let with_rules = decode(&state);
     let op = Op::Admin(Box::new(AdminOp::ChangeSettings(settings_change(0))));
-    state.apply(&ShardEntry { at, stamp: None, op }, &mut Vec::new());
+    apply_at(&mut state, at, op);
     let new = [("read_rules", with_rules), ("admin", decode(&state))];
     hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &new);
 }
@@ -314,11 +343,9 @@ fn snapshot_round_trips_at_every_feature_level() {
 fn connection_reports_keep_their_encoding_and_survive_a_snapshot() {
     let mut state = ShardState::standalone();
     let at = WallTime::from_millis(300);
-    let mut apply = |op| state.apply(&ShardEntry { at, stamp: None, op }, &mut Vec::new());
+    let mut apply = |op| apply_at(&mut state, at, op);
     apply(adopt(migration_chunk()));
-    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
-        panic!("alice owns the session")
-    };
+    let session = attached(&apply(attach_as("alice")));
     let info = ConnectionInfo { topic: "$SYS/a".into(), fields: r#""b":1"#.into() };
     let position = QueuePos(300);
     let ops = [
@@ -331,12 +358,8 @@ fn connection_reports_keep_their_encoding_and_survive_a_snapshot() {
         ("Skip", ConnectionOp::Skip { session: session.session_id, position }),
     ];
     for (_, op) in &ops {
-        state.apply(
-            &ShardEntry { at, stamp: None, op: Op::Connection(Box::new(op.clone())) },
-            &mut Vec::new(),
-        );
-        let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
-        assert_eq!(restored.first_difference(&state).map(|(part, ..)| part), None);
+        apply_at(&mut state, at, Op::Connection(Box::new(op.clone())));
+        round_trip(&state);
     }
     check_golden_nested("ConnectionOp", &ops);
     let info = ConnectionInfo { topic: "a".into(), fields: "b".into() };
@@ -354,19 +377,20 @@ fn unreported_gap_keeps_its_encoding() {
 #[test]
 fn session_rejects_other_users() {
     let mut state = ShardState::standalone();
-    let mut apply =
-        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let ApplyResult::Attached { session, present: false, .. } = apply(attach_as("alice")) else {
+    let ApplyResult::Attached { session, present: false, .. } = apply(&mut state, attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
-    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) });
+    assert_eq!(
+        apply(&mut state, attach_as("bob")),
+        ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) }
+    );
     // A connect request without a user, from a gateway that has not yet enabled session ownership,
     // must be retried.
-    let Op::AttachAs { attach, .. } = attach_as("bob") else {
-        unreachable!("`attach_as` returns `Op::AttachAs`")
-    };
-    assert_eq!(apply(Op::Attach(attach)), ApplyResult::AttachedSince { last: Some(session) });
-    let again = apply(attach_as("alice"));
+    assert_eq!(
+        apply(&mut state, Op::Attach(Box::new(attach_op()))),
+        ApplyResult::AttachedSince { last: Some(session) }
+    );
+    let again = apply(&mut state, attach_as("alice"));
     assert!(matches!(again, ApplyResult::Attached { present: true, .. }), "nothing has changed: {again:?}");
     assert_eq!(state.owner(session.session_id), Some(&SessionOwner::User("alice".into())));
     state.check();
@@ -375,34 +399,28 @@ fn session_rejects_other_users() {
 #[test]
 fn unowned_session_goes_to_first_user_to_resume_it() {
     let mut state = ShardState::standalone();
-    let mut apply =
-        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Op::AttachAs { attach, .. } = attach_as("alice") else {
-        unreachable!("`attach_as` returns `Op::AttachAs`")
-    };
-    apply(Op::Attach(attach));
-    assert!(matches!(apply(attach_as("bob")), ApplyResult::Attached { present: true, .. }));
-    assert_eq!(apply(attach_as("alice")), ApplyResult::NotOwner { owner: SessionOwner::User("bob".into()) });
+    apply(&mut state, Op::Attach(Box::new(attach_op())));
+    assert!(matches!(apply(&mut state, attach_as("bob")), ApplyResult::Attached { present: true, .. }));
+    assert_eq!(
+        apply(&mut state, attach_as("alice")),
+        ApplyResult::NotOwner { owner: SessionOwner::User("bob".into()) }
+    );
 }
 
 #[test]
 fn connected_user_keeps_session_when_ownership_is_introduced() {
     let mut state = ShardState::standalone();
-    let mut apply =
-        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let Op::AttachAs { attach, .. } = attach_as("alice") else {
-        unreachable!("`attach_as` returns `Op::AttachAs`")
-    };
-    let ApplyResult::Attached { session, .. } = apply(Op::Attach(attach)) else {
-        panic!("the first attach must succeed")
-    };
+    let session = attached(&apply(&mut state, Op::Attach(Box::new(attach_op()))));
     for (user, before) in [("alice", ApplyResult::Applied), ("bob", ApplyResult::Applied)] {
-        assert_eq!(apply(Op::Own { session, user: SessionOwner::User(user.into()) }), before);
+        assert_eq!(apply(&mut state, Op::Own { session, user: SessionOwner::User(user.into()) }), before);
     }
-    assert_eq!(apply(attach_as("bob")), ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) });
-    assert!(matches!(apply(attach_as("alice")), ApplyResult::Attached { present: true, .. }));
     assert_eq!(
-        apply(Op::Own { session, user: SessionOwner::Anonymous }),
+        apply(&mut state, attach_as("bob")),
+        ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) }
+    );
+    assert!(matches!(apply(&mut state, attach_as("alice")), ApplyResult::Attached { present: true, .. }));
+    assert_eq!(
+        apply(&mut state, Op::Own { session, user: SessionOwner::Anonymous }),
         ApplyResult::Fenced,
         "the earlier connection is fenced"
     );

@@ -8,7 +8,7 @@ use crate::base::format::tests::check_golden_nested;
 use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::rng::mix;
 use crate::base::time::WallTime;
-use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::shard::entry::{AttachPrecondition, DetachOp};
 use crate::shard::queue::encoding::{QueueEncoding, elements};
@@ -17,9 +17,10 @@ use crate::shard::queue::{QueueSlot, QueuedMessage};
 use crate::shard::session::SessionRecord;
 use crate::shard::session_state::retired::RELEASE_STEP;
 use crate::shard::state::ExpiryCursor;
-use crate::shard::tests::{attach_as, message};
-use crate::shard::{ApplyResult, GatewayId, Op, ShardEntry, ShardState, SideEffect};
-use crate::topic::TopicFilter;
+use crate::shard::tests::{
+    apply, apply_at, attach_as, attach_op, attach_op_as, attached, filter, message, round_trip, subscribe,
+};
+use crate::shard::{AttachOp, GatewayId, Op, ShardEntry, ShardState, SideEffect};
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -37,9 +38,7 @@ fn slot(number: u64) -> QueueSlot {
             qos: QoS::AtLeastOnce,
             retain: false,
             subscription_ids,
-            group: number
-                .is_multiple_of(701)
-                .then(|| Rc::new(TopicFilter::parse(&"$share/g/t".into()).expect("valid"))),
+            group: number.is_multiple_of(701).then(|| Rc::new(filter("$share/g/t"))),
         }),
     }
 }
@@ -47,27 +46,20 @@ fn slot(number: u64) -> QueueSlot {
 /// A state whose session had `count` queued messages when segments were enabled.
 fn upgraded(count: usize) -> ShardState {
     let mut state = ShardState::standalone();
-    let mut apply =
-        |op| state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
-    let ApplyResult::Attached { session, .. } = apply(attach_as("alice")) else {
-        panic!("the first attach must succeed")
-    };
-    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-    let filters = vec![(TopicFilter::parse(&"#".into()).expect("valid"), options)];
-    apply(Op::Subscribe { session, subscription_id: None, filters });
+    let session = attached(&apply(&mut state, attach_as("alice")));
+    apply(&mut state, subscribe(session, "#"));
     for _ in 0..count {
-        apply(Op::Report(Rc::new(Message { retain: true, ..message() })));
+        apply(&mut state, Op::Report(Rc::new(Message { retain: true, ..message() })));
     }
-    apply(Op::Backlog(Box::new(BacklogOp::SetPolicy(POLICY))));
+    apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(POLICY))));
     state
 }
 
 #[test]
 fn queue_of_an_older_version_is_sealed_and_survives_a_snapshot() {
     let state = upgraded(300);
-    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    let restored = round_trip(&state);
     restored.check();
-    assert!(state.first_difference(&restored).is_none());
     let (_, session_state) = restored.session_states().next().expect("a queue");
     let Some(QueueSlot::Waiting(first)) = session_state.queue.get(QueuePos(0)) else {
         panic!("a queued message")
@@ -100,32 +92,24 @@ fn encodings_are_stable() {
     check_golden_nested("BacklogSnapshot", &[("sealed", state.snapshot())]);
 }
 
-fn apply(state: &mut ShardState, op: Op) -> Vec<SideEffect> {
-    let mut effects = Vec::new();
-    state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut effects);
-    effects
-}
-
 #[test]
 fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot() {
     let mut state = upgraded(2 * RELEASE_STEP + 5);
     apply(&mut state, Op::Level(FeatureLevel::FOURTH));
-    let mut clean_start = attach_as("alice");
-    let Op::AttachAs { attach, .. } = &mut clean_start else { panic!("an attach") };
-    (attach.clean_start, attach.expected) =
-        (true, AttachPrecondition::Last(state.sessions().next().map(SessionRecord::fencing_token)));
+    let expected = AttachPrecondition::Last(state.sessions().next().map(SessionRecord::fencing_token));
+    let clean_start = attach_op_as("alice", AttachOp { clean_start: true, expected, ..attach_op() });
     let steps = [(clean_start, 0), (Op::Tick, RELEASE_STEP), (Op::Tick, RELEASE_STEP), (Op::Tick, 5)];
     for (op, expected) in steps {
-        let counts = apply(&mut state, op).into_iter().map(|effect| match effect {
+        let mut effects = Vec::new();
+        state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut effects);
+        let counts = effects.into_iter().map(|effect| match effect {
             SideEffect::Dropped { .. } => 1,
             SideEffect::BacklogDropped { count, .. } => count as usize,
             _ => 0,
         });
         assert_eq!(counts.sum::<usize>(), expected);
         assert_eq!(state.next_deadline() == Some(state.time()), expected != 5, "a tick is due until the end");
-        let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
-        restored.check();
-        assert!(state.first_difference(&restored).is_none());
+        round_trip(&state).check();
     }
     assert!(state.segments().is_empty());
 }
@@ -145,11 +129,8 @@ fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
 fn encodings_of_group_queues_are_stable() {
     let mut state = ShardState::standalone();
     apply(&mut state, Op::Level(FeatureLevel::GROUP_QUEUES));
-    apply(&mut state, attach_as("alice"));
-    let session = state.sessions().next().expect("a session").fencing_token();
-    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-    let filters = vec![(TopicFilter::parse(&"$share/g/t".into()).expect("valid"), options)];
-    apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
+    let session = attached(&apply(&mut state, attach_as("alice")));
+    apply(&mut state, subscribe(session, "$share/g/t"));
     // The group's only member is assigned the first message at a lower QoS, and disconnects before the
     // second.
     for op in [
@@ -159,8 +140,7 @@ fn encodings_of_group_queues_are_stable() {
     ] {
         apply(&mut state, op);
     }
-    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
-    assert!(state.first_difference(&restored).is_none());
+    let restored = round_trip(&state);
     assert_eq!(restored.session_states().filter(|(id, _)| crate::shard::is_subqueue(*id)).count(), 1);
     check_golden_nested(
         "GroupQueues",
@@ -199,11 +179,8 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
         for _ in 0..9 {
             let (before, op) =
                 (waiting(&state), state.find_expired(&mut cursor, 1_001, LATER).expect("an entry"));
-            let op = Op::Backlog(Box::new(op));
-            let restored =
-                ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
-            assert!(state.first_difference(&restored).is_none());
-            state.apply(&ShardEntry { at: LATER, stamp: None, op }, &mut Vec::new());
+            round_trip(&state);
+            apply_at(&mut state, LATER, Op::Backlog(Box::new(op)));
             state.check();
             assert!(before - waiting(&state) <= 1_001);
         }
@@ -218,8 +195,7 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
 fn replica_keeps_the_messages_of_a_logged_range_that_have_not_expired() {
     let mut state = with_expiring(1, 30);
     let op = state.find_expired(&mut ExpiryCursor::default(), 100, LATER).expect("an entry");
-    let entry = ShardEntry { at: WallTime::from_millis(1_699), stamp: None, op: Op::Backlog(Box::new(op)) };
-    state.apply(&entry, &mut Vec::new());
+    apply_at(&mut state, WallTime::from_millis(1_699), Op::Backlog(Box::new(op)));
     let waiting = state.session_states().next().expect("a queue").1.queue.backlog().0;
     assert!((21..31).contains(&waiting), "{waiting} messages are left, and 10 of 31 have expired");
 }
@@ -235,8 +211,7 @@ fn encodings_of_expiry_are_stable() {
 fn encodings_of_compressed_indexes_are_stable() {
     let mut state = with_expiring(70, 6);
     apply(&mut state, Op::Level(FeatureLevel::COMPRESSED_INDEXES));
-    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
-    assert!(state.first_difference(&restored).is_none());
+    round_trip(&state);
     let (queue, mut bytes) = (&state.session_states().next().expect("a queue").1.queue, Vec::new());
     let last = state.segments().by_last.values().last().expect("a segment");
     last.describe(FeatureLevel::COMPRESSED_INDEXES, &mut bytes);

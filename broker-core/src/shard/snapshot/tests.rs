@@ -2,32 +2,18 @@
 
 use crate::base::backlog_policy::BacklogOptions;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::time::WallTime;
-use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::membership::ShardMap;
 use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
-use crate::shard::tests::{attach_as, message};
-use crate::shard::{ApplyResult, FencingToken, Op, ShardEntry, ShardState, SnapshotError};
-use crate::topic::{TopicFilter, TopicName};
+use crate::shard::tests::{apply, attach_op, attach_op_as, attached, message, subscribe};
+use crate::shard::{AttachOp, Op, ShardState, SnapshotError};
+use crate::topic::TopicName;
 use std::rc::Rc;
 
 /// The byte budget of one step, followed by the most queue slots and other items that a step may process.
 const STEP: usize = 16 << 10;
 const STEP_SLOTS: usize = 1_024;
 const STEP_ITEMS: usize = 256;
-
-fn apply(state: &mut ShardState, op: Op) -> ApplyResult {
-    state.apply(&ShardEntry { at: WallTime::default(), stamp: None, op }, &mut Vec::new())
-}
-
-fn attach(state: &mut ShardState, number: usize) -> FencingToken {
-    let mut op = attach_as("alice");
-    let Op::AttachAs { attach, .. } = &mut op else { panic!("an attach") };
-    attach.client_id = number.to_string().into();
-    let ApplyResult::Attached { session, .. } = apply(state, op) else { panic!("the attach must succeed") };
-    session
-}
 
 /// A state in which each of `sessions` has the same `messages` in its queue.
 fn with_queues(sessions: usize, messages: usize) -> ShardState {
@@ -40,10 +26,9 @@ fn with_queues_at(level: FeatureLevel, sessions: usize, messages: usize) -> Shar
     let policy = BacklogOptions::new(0, 16).policy.at_level(level);
     apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(policy))));
     for number in 0..sessions {
-        let session = attach(&mut state, number);
-        let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-        let filters = vec![(TopicFilter::parse(&"#".into()).expect("valid"), options)];
-        apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
+        let attach = attach_op_as("alice", AttachOp { client_id: number.to_string().into(), ..attach_op() });
+        let session = attached(&apply(&mut state, attach));
+        apply(&mut state, subscribe(session, "#"));
     }
     (0..messages).for_each(|_| drop(apply(&mut state, Op::Report(Rc::new(message())))));
     state

@@ -321,17 +321,13 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use super::{Op, ShardState, WallTime};
-    use crate::shard::tests::attach_as;
-    use crate::shard::{ApplyResult, AttachOp, DetachOp, ShardEntry};
+    use crate::shard::tests::{apply_at, attach_op, attach_op_as, attached};
+    use crate::shard::{AttachOp, DetachOp};
 
     const NOW: WallTime = WallTime::from_millis(1_797_000_000_000);
 
     fn attach(client_id: &'static str, expiry_s: u32) -> Op {
-        let Op::AttachAs { attach, claim } = attach_as("alice") else {
-            unreachable!("`attach_as` returns `Op::AttachAs`")
-        };
-        let attach = AttachOp { client_id: client_id.into(), expiry_s, ..*attach };
-        Op::AttachAs { attach: Box::new(attach), claim }
+        attach_op_as("alice", AttachOp { client_id: client_id.into(), expiry_s, ..attach_op() })
     }
 
     #[test]
@@ -346,20 +342,14 @@ mod tests {
                 grace_ms: 0,
             })
         };
-        let apply_attach = |state: &mut ShardState, op: Op| match state
-            .apply(&ShardEntry { at: NOW, stamp: None, op }, &mut Vec::new())
-        {
-            ApplyResult::Attached { session, .. } => session,
-            other => panic!("{other:?}"),
-        };
         assert!(state.allows_lazy_commit(&attach("clean", 0), NOW));
         assert!(!state.allows_lazy_commit(&attach("durable", 300), NOW));
-        let clean = apply_attach(&mut state, attach("clean", 0));
+        let clean = attached(&apply_at(&mut state, NOW, attach("clean", 0)));
         assert!(state.allows_lazy_commit(&detach(clean), NOW));
         assert!(!state.allows_lazy_commit(&attach("clean", 0), NOW), "a session takeover must be durable");
-        let durable = apply_attach(&mut state, attach("durable", 300));
+        let durable = attached(&apply_at(&mut state, NOW, attach("durable", 300)));
         assert!(!state.allows_lazy_commit(&detach(durable), NOW), "the disconnect starts the session expiry");
-        state.apply(&ShardEntry { at: NOW, stamp: None, op: detach(durable) }, &mut Vec::new());
+        apply_at(&mut state, NOW, detach(durable));
         assert!(state.allows_lazy_commit(&attach("other", 0), NOW));
         let later = WallTime::from_millis(NOW.as_millis() + 300_000);
         assert!(!state.allows_lazy_commit(&attach("other", 0), later), "a session expires with that entry");
