@@ -53,24 +53,24 @@ pub(super) trait ByteSink: Sized {
         list.write(self);
     }
 
-    fn property_u8(&mut self, id: PropertyId, value: Option<u8>) {
+    fn property_u8(&mut self, id: PropertyId, value: Option<impl Into<u8>>) {
         if let Some(value) = value {
             self.u8(id as u8);
-            self.u8(value);
+            self.u8(value.into());
         }
     }
 
-    fn property_u16(&mut self, id: PropertyId, value: Option<u16>) {
+    fn property_u16(&mut self, id: PropertyId, value: Option<impl Into<u16>>) {
         if let Some(value) = value {
             self.u8(id as u8);
-            self.u16(value);
+            self.u16(value.into());
         }
     }
 
-    fn property_u32(&mut self, id: PropertyId, value: Option<u32>) {
+    fn property_u32(&mut self, id: PropertyId, value: Option<impl Into<u32>>) {
         if let Some(value) = value {
             self.u8(id as u8);
-            self.u32(value);
+            self.u32(value.into());
         }
     }
 

@@ -5,7 +5,6 @@ use crate::codec::packet::{
 };
 use crate::codec::property::PropertyId;
 use crate::codec::write::{ByteSink, PropertyList};
-use std::num::{NonZeroU16, NonZeroU32};
 
 /// The 3.1.1 return code (Server unavailable) used for reasons that have no 3.1.1 equivalent.
 const CONNACK_V3_OTHER: u8 = 3;
@@ -75,17 +74,11 @@ impl PropertyList for WillProperties {
 impl PropertyList for ConnectProperties {
     fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
-        sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max.map(NonZeroU16::get));
-        sink.property_u32(PropertyId::MaximumPacketSize, self.packet_bytes_max.map(NonZeroU32::get));
+        sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max);
+        sink.property_u32(PropertyId::MaximumPacketSize, self.packet_bytes_max);
         sink.property_u16(PropertyId::TopicAliasMaximum, self.topic_alias_max);
-        sink.property_u8(
-            PropertyId::RequestResponseInformation,
-            self.request_response_information.map(u8::from),
-        );
-        sink.property_u8(
-            PropertyId::RequestProblemInformation,
-            self.request_problem_information.map(u8::from),
-        );
+        sink.property_u8(PropertyId::RequestResponseInformation, self.request_response_information);
+        sink.property_u8(PropertyId::RequestProblemInformation, self.request_problem_information);
         sink.property_bytes(PropertyId::AuthMethod, self.auth_method.as_ref());
         sink.property_bytes(PropertyId::AuthData, self.auth_data.as_ref());
         sink.property_user(&self.user);
@@ -95,24 +88,18 @@ impl PropertyList for ConnectProperties {
 impl PropertyList for ConnAckProperties {
     fn write<S: ByteSink>(&self, sink: &mut S) {
         sink.property_u32(PropertyId::SessionExpiry, self.session_expiry_s);
-        sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max.map(NonZeroU16::get));
+        sink.property_u16(PropertyId::ReceiveMaximum, self.receive_max);
         // Maximum QoS 2 can only be expressed by omitting the property.
         let qos_max = self.qos_max.filter(|qos| *qos < QoS::ExactlyOnce);
         sink.property_u8(PropertyId::MaximumQoS, qos_max.map(|qos| qos as u8));
-        sink.property_u8(PropertyId::RetainAvailable, self.retain_available.map(u8::from));
-        sink.property_u32(PropertyId::MaximumPacketSize, self.packet_bytes_max.map(NonZeroU32::get));
+        sink.property_u8(PropertyId::RetainAvailable, self.retain_available);
+        sink.property_u32(PropertyId::MaximumPacketSize, self.packet_bytes_max);
         sink.property_bytes(PropertyId::AssignedClientId, self.assigned_client_id.as_ref());
         sink.property_u16(PropertyId::TopicAliasMaximum, self.topic_alias_max);
         sink.property_bytes(PropertyId::ReasonString, self.reason_string.as_ref());
-        sink.property_u8(
-            PropertyId::WildcardSubscriptionAvailable,
-            self.wildcard_subscriptions_available.map(u8::from),
-        );
-        sink.property_u8(PropertyId::SubscriptionIdsAvailable, self.subscription_ids_available.map(u8::from));
-        sink.property_u8(
-            PropertyId::SharedSubscriptionAvailable,
-            self.shared_subscriptions_available.map(u8::from),
-        );
+        sink.property_u8(PropertyId::WildcardSubscriptionAvailable, self.wildcard_subscriptions_available);
+        sink.property_u8(PropertyId::SubscriptionIdsAvailable, self.subscription_ids_available);
+        sink.property_u8(PropertyId::SharedSubscriptionAvailable, self.shared_subscriptions_available);
         sink.property_u16(PropertyId::ServerKeepAlive, self.server_keep_alive_s);
         sink.property_bytes(PropertyId::ResponseInformation, self.response_information.as_ref());
         sink.property_bytes(PropertyId::ServerReference, self.server_reference.as_ref());

@@ -118,7 +118,7 @@ impl PropertyList for PublishHead<'_> {
         let properties = self.properties;
         sink.property_u8(PropertyId::PayloadFormat, properties.payload_format.map(|format| format as u8));
         sink.property_u32(PropertyId::MessageExpiry, self.message_expiry_s);
-        sink.property_u16(PropertyId::TopicAlias, self.topic_alias.map(NonZeroU16::get));
+        sink.property_u16(PropertyId::TopicAlias, self.topic_alias);
         if let Some(extras) = &properties.extras {
             sink.property_bytes(PropertyId::ResponseTopic, extras.response_topic.as_ref());
             sink.property_bytes(PropertyId::CorrelationData, extras.correlation_data.as_ref());
