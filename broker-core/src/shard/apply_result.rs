@@ -100,7 +100,6 @@ pub enum ApplyResult {
     PartlyFenced(Vec<FencingToken>),
     /// The gateway's subscription was counted, but its clean-session queue has no capacity for the retained
     /// messages. The gateway must repeat the request once it has consumed the queue.
-    #[non_exhaustive]
     CleanBusy {
         /// The end of the clean-session queue.
         tail: QueuePos,
@@ -108,13 +107,11 @@ pub enum ApplyResult {
         retained: u64,
     },
     /// Like [`ApplyResult::Hearing`], but the gateway must fetch further retained messages from a cursor.
-    #[non_exhaustive]
     CursorOpened {
         /// The position in the clean-session queue at which the subscription takes effect.
         from: QueuePos,
     },
     /// The result of `Op::Retained`.
-    #[non_exhaustive]
     RetainedBatch {
         /// The position after the batch, in the session's queue or the clean-session queue.
         end: QueuePos,
@@ -219,7 +216,6 @@ pub enum SideEffect {
     /// A late will message was not published, because another client had written its topic since it was due.
     WillSuperseded(Rc<Message>),
     /// A connection must fetch its session's remaining retained messages, and hold back QoS 0 meanwhile.
-    #[non_exhaustive]
     RetainedPending {
         /// The session and the connection.
         session: FencingToken,
@@ -229,7 +225,6 @@ pub enum SideEffect {
         end: QueuePos,
     },
     /// A retained message was replaced or deleted, or has expired.
-    #[non_exhaustive]
     RetainedRemoved {
         /// The offset at which the message was stored.
         offset: Offset,
@@ -237,7 +232,6 @@ pub enum SideEffect {
         message: Rc<Message>,
     },
     /// A full queue has refused a publish.
-    #[non_exhaustive]
     Refused {
         /// The client identifier or the shared subscription that owns the queue.
         queue: ByteString,

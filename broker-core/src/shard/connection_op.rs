@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// A report about a client's connection, or its remedy. The variant order is part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ConnectionOp {
     /// Publishes the presence event `connected`. Goes to the session's home shard.
     Connected {

@@ -76,7 +76,6 @@ pub enum CrossShardOp {
     },
     /// Like [`CrossShardOp::Publish`], for a retained will message that a newer retained publish may
     /// supersede.
-    #[non_exhaustive]
     PublishDue {
         /// The message, without its expiry.
         message: Rc<Message>,
@@ -86,7 +85,6 @@ pub enum CrossShardOp {
         due: WillDueTime,
     },
     /// A member of shared subscriptions has a clean session, so its full queue refuses no publish.
-    #[non_exhaustive]
     CleanMember {
         /// The session.
         session_id: SessionId,

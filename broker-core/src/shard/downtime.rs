@@ -15,7 +15,6 @@ const CORRECTIONS_MAX: usize = 64;
 
 /// An operation on the record of a shard's outages. The variant order is part of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DowntimeOp {
     /// The shard resumes after an outage that only wall clocks have measured.
     Resume,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// A gateway's request about a subscriber's remaining retained messages, answered with
 /// `ApplyResult::RetainedBatch`. The variant order is part of the on-disk format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RetainedOp {
     /// Appends the next batch to a durable session's queue.
     Fetch {

@@ -32,14 +32,11 @@ mod space;
 pub use backlog::PendingWrites;
 pub use capacity::DiskSpace;
 pub use data::{DataDirId, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot, WalRecord};
-#[doc(hidden)]
 pub use engine::ScrubState;
 pub use engine::{ScannedWal, Wal, WalOptions};
 pub use error::WalError;
-#[doc(hidden)]
 pub use message_files::SegmentQueue;
 pub use snapshot::SnapshotJob;
 
 /// The bytes of bulk work by which a commit may be delayed: 26 ms at the 10 MB/s of an SD card.
-#[doc(hidden)]
 pub const SLICE_BYTES: usize = 256 << 10;

@@ -21,7 +21,6 @@ const ON_TIME: Duration = Duration::from_millis(250);
 
 /// Tells a session's home shard when connections with a retained will message ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum WillOp {
     /// The gateway has closed a connection. Precedes the connection's `Detach`.
     Closed {

@@ -253,13 +253,11 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Removes an unfinished message segment, and lists the others.
-    #[doc(hidden)]
     pub fn recover_message_segments(&mut self) -> Result<Vec<SegmentId>, WalError> {
         self.guard(|wal| message_files::recover(&mut wal.disk))
     }
 
     /// Executes a request for a message segment. An error is fatal.
-    #[doc(hidden)]
     pub fn execute(&mut self, request: SegmentRequest) -> Result<Option<SegmentCompletion>, WalError> {
         let is_read = matches!(request, SegmentRequest::Read(_));
         let mut queue = SegmentQueue::default();
@@ -282,7 +280,6 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The number of the segment that receives appends.
-    #[doc(hidden)]
     pub fn active_segment(&self) -> u64 {
         self.space.active().seq
     }

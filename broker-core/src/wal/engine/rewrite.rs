@@ -16,7 +16,6 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     /// If a disk operation fails.
-    #[doc(hidden)]
     pub fn begin_rewrite(&mut self, scrub: &ScrubState) -> Result<(), WalError> {
         self.guard(|wal| {
             wal.space.forget_missing_spares(&mut wal.disk)?;

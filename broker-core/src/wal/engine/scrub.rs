@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 /// The progress and the findings of scrubbing one [`Wal`].
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct ScrubState {
     /// The file of the current pass that is being verified, or that was verified last.
     file: String,
@@ -60,7 +59,6 @@ impl<D: Disk> Wal<D> {
     ///
     /// Writes nothing, and a failed read counts as damage instead of failing the log. `before_read` gets the
     /// name of the file, so that the caller can evict it from caches.
-    #[doc(hidden)]
     pub fn scrub(&mut self, scrub: &mut ScrubState, before_read: &mut dyn FnMut(&str)) -> Option<usize> {
         let files = self.needed_files();
         // Compaction may have made a file obsolete since the last step.

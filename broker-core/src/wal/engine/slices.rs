@@ -9,7 +9,6 @@ use crate::wal::error::WalError;
 use crate::wal::message_files::{SegmentCompletion, SegmentQueue};
 use crate::wal::snapshot::SnapshotJob;
 
-#[doc(hidden)]
 impl<D: Disk> Wal<D> {
     /// Leaves the zeroing of spares and of the reserve file to [`Wal::preallocate_slice`]. An append that
     /// finds no spare then creates a segment only as long as its records, or as one slice.
