@@ -23,55 +23,18 @@ const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
 const TOPICS: [&str; 4] = ["t", "t/1", "u", "$s"];
 const FILTERS: [&str; 7] = ["t", "t/#", "#", "+/1", "$share/g/t/#", "$share/h/#", "$share/g/u"];
 
-/// A random action. Its numbers are resolved against the shard's state when it runs.
+/// A random action of one client. Its numbers are resolved against the shard's state when it runs.
 #[derive(Clone, Debug)]
 enum RandomAction {
-    Attach {
-        client: usize,
-        clean_start: bool,
-        expiry_s: u32,
-        window: u16,
-        will: Option<(u32, bool)>,
-        old: u8,
-    },
-    Detach {
-        client: usize,
-        expiry_s: Option<u32>,
-        discard_will: bool,
-        sent: u64,
-        grace_ms: u32,
-    },
-    Publish {
-        client: usize,
-        topic: usize,
-        qos: QoS,
-        retain: bool,
-        bytes: usize,
-        expiry_s: Option<u32>,
-        id: u16,
-    },
-    Release {
-        client: usize,
-        id: u16,
-    },
-    Subscribe {
-        client: usize,
-        filters: Vec<(usize, SubscriptionOptions)>,
-        id: Option<u32>,
-    },
-    Unsubscribe {
-        client: usize,
-        filter: usize,
-    },
-    Progress {
-        client: usize,
-        steps: Vec<(u64, bool)>,
-    },
-    Boot {
-        queue_messages_max: u32,
-    },
+    Attach { clean_start: bool, expiry_s: u32, window: u16, will: Option<(u32, bool)>, old: u8 },
+    Detach { expiry_s: Option<u32>, discard_will: bool, sent: u64, grace_ms: u32 },
+    Publish { topic: usize, qos: QoS, retain: bool, bytes: usize, expiry_s: Option<u32>, id: u16 },
+    Release { id: u16 },
+    Subscribe { filters: Vec<(usize, SubscriptionOptions)>, id: Option<u32> },
+    Unsubscribe { filter: usize },
+    Progress { steps: Vec<(u64, bool)> },
+    Boot { queue_messages_max: u32 },
     Tick,
-    /// Raises the feature level, which gives shared subscriptions their own queues.
     Upgrade,
 }
 
@@ -97,11 +60,9 @@ fn expiry() -> impl Strategy<Value = u32> {
 }
 
 fn action() -> impl Strategy<Value = RandomAction> {
-    let client = 0..CLIENTS.len();
     let will = proptest::option::of((0..20_u32, any::<bool>()));
-    let attach = (client.clone(), any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
-        |(client, clean_start, expiry_s, window, will, old)| RandomAction::Attach {
-            client,
+    let attach = (any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
+        |(clean_start, expiry_s, window, will, old)| RandomAction::Attach {
             clean_start: clean_start && window == 1,
             expiry_s,
             window,
@@ -110,26 +71,17 @@ fn action() -> impl Strategy<Value = RandomAction> {
         },
     );
     let grace_ms = prop_oneof![Just(0_u32), 1..9_000_u32];
-    let detach = (client.clone(), proptest::option::of(expiry()), any::<bool>(), 0..9_u64, grace_ms)
-        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| RandomAction::Detach {
-            client,
+    let detach = (proptest::option::of(expiry()), any::<bool>(), 0..9_u64, grace_ms).prop_map(
+        |(expiry_s, discard_will, sent, grace_ms)| RandomAction::Detach {
             expiry_s,
             discard_will,
             sent,
             grace_ms,
-        });
+        },
+    );
     let size = prop_oneof![Just(0_usize), 1..40_usize];
-    let publish = (
-        client.clone(),
-        0..TOPICS.len(),
-        qos(),
-        any::<bool>(),
-        size,
-        proptest::option::of(1..20_u32),
-        0..5_u16,
-    )
-        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| RandomAction::Publish {
-            client,
+    let publish = (0..TOPICS.len(), qos(), any::<bool>(), size, proptest::option::of(1..20_u32), 0..5_u16)
+        .prop_map(|(topic, qos, retain, bytes, expiry_s, id)| RandomAction::Publish {
             topic,
             qos,
             retain,
@@ -137,14 +89,13 @@ fn action() -> impl Strategy<Value = RandomAction> {
             expiry_s,
             id,
         });
-    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| RandomAction::Release { client, id });
+    let release = (1..5_u16).prop_map(|id| RandomAction::Release { id });
     let filters = proptest::collection::vec((0..FILTERS.len(), options()), 1..4);
-    let subscribe = (client.clone(), filters, proptest::option::of(1..9_u32))
-        .prop_map(|(client, filters, id)| RandomAction::Subscribe { client, filters, id });
-    let unsubscribe = (client.clone(), 0..FILTERS.len())
-        .prop_map(|(client, filter)| RandomAction::Unsubscribe { client, filter });
+    let subscribe = (filters, proptest::option::of(1..9_u32))
+        .prop_map(|(filters, id)| RandomAction::Subscribe { filters, id });
+    let unsubscribe = (0..FILTERS.len()).prop_map(|filter| RandomAction::Unsubscribe { filter });
     let steps = proptest::collection::vec((0..9_u64, any::<bool>()), 1..5);
-    let progress = (client, steps).prop_map(|(client, steps)| RandomAction::Progress { client, steps });
+    let progress = steps.prop_map(|steps| RandomAction::Progress { steps });
     prop_oneof![
         4 => attach,
         2 => detach,
@@ -159,11 +110,13 @@ fn action() -> impl Strategy<Value = RandomAction> {
     ]
 }
 
-/// Generates the actions and the step at which to snapshot. Each action has a delay in
-/// milliseconds, and a flag for whether it comes from a stale connection.
-fn run() -> impl Strategy<Value = (Vec<(RandomAction, u64, bool)>, usize)> {
-    let actions = proptest::collection::vec((action(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
-    (actions, 0..80_usize)
+/// A client, its action, the delay before it in milliseconds, and whether it comes from a stale connection.
+type RandomStep = (usize, RandomAction, u64, bool);
+
+/// Generates the steps, and the index of the step at which to snapshot.
+fn run() -> impl Strategy<Value = (Vec<RandomStep>, usize)> {
+    let step = (0..CLIENTS.len(), action(), 0..4_000_u64, proptest::bool::weighted(0.05));
+    (proptest::collection::vec(step, 1..80), 0..80_usize)
 }
 
 fn fencing_token(state: &ShardState, client: usize, stale: bool) -> Option<FencingToken> {
@@ -182,9 +135,10 @@ fn position(state: &ShardState, client: usize, ahead: u64) -> Option<QueuePos> {
 }
 
 /// The operation for `action` in the current state, or `None` if no gateway could propose it.
-fn op(state: &ShardState, action: &RandomAction, stale: bool) -> Option<Op> {
+fn op(state: &ShardState, client: usize, action: &RandomAction, stale: bool) -> Option<Op> {
+    let session = fencing_token(state, client, stale);
     Some(match *action {
-        RandomAction::Attach { client, clean_start, expiry_s, window, will, old } => {
+        RandomAction::Attach { clean_start, expiry_s, window, will, old } => {
             let session_state = fencing_token(state, client, false);
             let will = will.map(|(delay_s, retain)| StoredWill {
                 delay_s,
@@ -210,46 +164,40 @@ fn op(state: &ShardState, action: &RandomAction, stale: bool) -> Option<Op> {
                 expected: AttachPrecondition::Anything,
             }))
         }
-        RandomAction::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
-            let session = fencing_token(state, client, stale)?;
+        RandomAction::Detach { expiry_s, discard_will, sent, grace_ms } => {
             // The gateway rejects a DISCONNECT that sets an expiry if CONNECT had none.
             // [MQTT-3.14.2-2]
             let expiry_s =
                 expiry_s.filter(|_| state.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
             Op::Detach(DetachOp {
-                session,
+                session: session?,
                 expiry_s,
                 discard_will,
                 sent: vec![(ShardId(0), position(state, client, sent)?)],
                 grace_ms,
             })
         }
-        RandomAction::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
-            let session = fencing_token(state, client, stale)?;
+        RandomAction::Publish { topic, qos, retain, bytes, expiry_s, id } => {
             let durable = state.session_of(CLIENTS[client])?.durable;
             let at = state.time();
             let expires_at = expiry_s.map(|seconds| at + Duration::from_secs(u64::from(seconds)));
             Op::Publish(PublishOp {
-                session,
+                session: session?,
                 inbound: PacketId::new(id).filter(|_| durable && qos == QoS::ExactlyOnce),
                 message: Rc::new(message(client, topic, qos, retain, bytes, expires_at)),
             })
         }
-        RandomAction::Release { client, id } => {
-            Op::Release { session: fencing_token(state, client, stale)?, id: PacketId::new(id)? }
-        }
-        RandomAction::Subscribe { client, ref filters, id } => {
-            let session = fencing_token(state, client, stale)?;
+        RandomAction::Release { id } => Op::Release { session: session?, id: PacketId::new(id)? },
+        RandomAction::Subscribe { ref filters, id } => {
             let durable = state.session_of(CLIENTS[client])?.durable;
             let requested = filters.iter().map(|(at, options)| (topic_filter(FILTERS[*at]), *options));
             let filters = requested.filter(|(filter, _)| durable || filter.share().is_some()).collect();
-            Op::Subscribe { session, subscription_id: id, filters }
+            Op::Subscribe { session: session?, subscription_id: id, filters }
         }
-        RandomAction::Unsubscribe { client, filter: at } => {
-            let session = fencing_token(state, client, stale)?;
-            Op::Unsubscribe { session, filters: vec![topic_filter(FILTERS[at])] }
+        RandomAction::Unsubscribe { filter: at } => {
+            Op::Unsubscribe { session: session?, filters: vec![topic_filter(FILTERS[at])] }
         }
-        RandomAction::Progress { client, ref steps } => {
+        RandomAction::Progress { ref steps } => {
             let base = position(state, client, 0)?;
             let step = |(ahead, received): &(u64, bool)| {
                 (
@@ -257,11 +205,11 @@ fn op(state: &ShardState, action: &RandomAction, stale: bool) -> Option<Op> {
                     if *received { DeliveryStep::Received } else { DeliveryStep::Done },
                 )
             };
-            let session = fencing_token(state, client, stale)?;
-            Op::Progress { session, steps: steps.iter().map(step).collect() }
+            Op::Progress { session: session?, steps: steps.iter().map(step).collect() }
         }
         RandomAction::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
         RandomAction::Tick => Op::Tick,
+        // The newest level gives shared subscriptions their own queues.
         RandomAction::Upgrade => Op::Level(FeatureLevel::NEWEST),
     })
 }
@@ -337,10 +285,10 @@ proptest! {
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;
         let mut wall = WallTime::from_millis(1_000);
-        let first = (RandomAction::Boot { queue_messages_max: 3 }, 0, false);
-        for (at, (action, pause_ms, stale)) in std::iter::once(&first).chain(&actions).enumerate() {
+        let first = (0, RandomAction::Boot { queue_messages_max: 3 }, 0, false);
+        for (at, (client, action, pause_ms, stale)) in std::iter::once(&first).chain(&actions).enumerate() {
             wall = wall + Duration::from_millis(*pause_ms);
-            let Some(op) = op(&live, action, *stale) else { continue };
+            let Some(op) = op(&live, *client, action, *stale) else { continue };
             let entry = wal_round_trip(&mut group, &ShardEntry { at: wall, stamp: None, op });
             let quiet = live.next_deadline().is_none_or(|due| due > wall);
             let before = tails(&live);
