@@ -5,7 +5,6 @@ use super::gateway::{ModelGateway, Requester};
 use super::history::{PublishRecord, QueueOwner, SubscribeRecord};
 use super::world::{ClusterModel, NUMBERS, at_most, gateway_id};
 use super::{FILTERS, GATEWAYS, TOPICS, WATCHER};
-use broker_core::TopicFilter;
 use broker_core::codec::packet::QoS;
 use broker_core::ids::ShardId;
 use broker_core::internal::shard::entry::{AttachPrecondition, StoredWill, TakeoverDeliveryState};
@@ -163,18 +162,10 @@ impl ClusterModel {
         let of_conn = |subscribed: &&mut SubscribeRecord| {
             subscribed.client == client && subscribed.answered.is_some() && subscribed.end_asked.is_none()
         };
-        let subscribed_filters: Vec<TopicFilter> = self
-            .history
-            .subscribed
-            .iter_mut()
-            .filter(of_conn)
-            .map(|subscribed| {
-                subscribed.end_asked = Some(step);
-                subscribed.filter.clone()
-            })
-            .collect();
-        for filter in subscribed_filters {
-            for shard in self.shards.of_filter(&filter) {
+        for subscribed in self.history.subscribed.iter_mut().filter(of_conn) {
+            subscribed.end_asked = Some(step);
+            let filter = &subscribed.filter;
+            for shard in self.shards.of_filter(filter) {
                 self.gateways[gateway].request(shard, Op::UnsubscribeClean { filter: filter.clone() }, None);
             }
         }
@@ -208,12 +199,17 @@ impl ClusterModel {
             .iter()
             .position(|client| client.conn.as_ref().is_some_and(|conn| conn.fencing_token == fencing_token));
         if let Some(client) = found {
-            let gateway = self.clients[client].conn.as_ref().expect("the client is connected").gateway;
-            if !self.clients[client].durable && self.gateways[gateway].alive {
-                self.unsubscribe_all_at_gateway(client, gateway);
-            }
-            self.disconnected(client);
+            self.close(client);
         }
+    }
+
+    /// Ends a connection at its gateway and at its client.
+    fn close(&mut self, client: usize) {
+        let gateway = self.clients[client].gateway().expect("the client is connected");
+        if !self.clients[client].durable && self.gateways[gateway].alive {
+            self.unsubscribe_all_at_gateway(client, gateway);
+        }
+        self.disconnected(client);
     }
 
     pub(super) fn crash(&mut self, slot: usize) {
@@ -294,12 +290,8 @@ impl ClusterModel {
                 } else {
                     for _ in 0..count {
                         let unsubscribe = Op::UnsubscribeClean { filter: filter.clone() };
-                        requests.extend(
-                            self.shards
-                                .of_filter(&filter)
-                                .into_iter()
-                                .map(|shard| (shard, unsubscribe.clone())),
-                        );
+                        let shards = self.shards.of_filter(&filter);
+                        requests.extend(shards.into_iter().map(|shard| (shard, unsubscribe.clone())));
                     }
                 }
                 *left = requests.len();
@@ -357,22 +349,10 @@ impl ClusterModel {
         let step = self.step;
         let this = &mut self.clients[client];
         match (op, verdict) {
-            (_, ApplyResult::Fenced) => {
-                let gateway = this.gateway().expect("a client that gets a response is connected");
-                if !this.durable && self.gateways[gateway].alive {
-                    self.unsubscribe_all_at_gateway(client, gateway);
-                }
-                self.disconnected(client);
-            }
+            (_, ApplyResult::Fenced) => self.close(client),
             (Op::Attach(_), ApplyResult::Attached { session, touched, .. }) => {
                 let (number, gateway) = this.connecting.take().expect("the client is connecting");
-                this.conn = Some(ModelConn {
-                    number,
-                    gateway,
-                    fencing_token: session,
-                    touched,
-                    read: BTreeMap::new(),
-                });
+                this.conn = Some(ModelConn::new(number, gateway, session, touched));
                 this.waits = false;
                 if matches!(this.in_progress, Some(PendingAction::Connect { .. })) {
                     this.in_progress = None;
@@ -380,15 +360,7 @@ impl ClusterModel {
             }
             (Op::Detach(_), ApplyResult::Applied) => {
                 self.done(client);
-                let gateway = self.clients[client]
-                    .conn
-                    .as_ref()
-                    .expect("a client that gets a response is connected")
-                    .gateway;
-                if !self.clients[client].durable {
-                    self.unsubscribe_all_at_gateway(client, gateway);
-                }
-                self.disconnected(client);
+                self.close(client);
             }
             (Op::Subscribe { .. }, ApplyResult::Subscribed(answers)) => {
                 assert_eq!(answers, [Ok(QoS::ExactlyOnce)]);
@@ -430,11 +402,8 @@ impl ClusterModel {
                 }
             }
             (Op::Touch { shard, .. }, ApplyResult::Touched) => {
-                this.conn
-                    .as_mut()
-                    .expect("a client that gets a response is connected")
-                    .touched
-                    .insert(*shard);
+                let conn = this.conn.as_mut().expect("a client that gets a response is connected");
+                conn.touched.insert(*shard);
                 this.waits = false;
             }
             (Op::Publish(_), ApplyResult::Accepted { .. } | ApplyResult::Duplicate) => {

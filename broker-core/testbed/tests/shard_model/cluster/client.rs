@@ -76,12 +76,16 @@ pub(super) struct ModelConn {
 }
 
 impl ModelConn {
+    pub(super) fn new(number: u64, gateway: usize, fencing_token: FencingToken, touched: ShardSet) -> Self {
+        ModelConn { number, gateway, fencing_token, touched, read: BTreeMap::new() }
+    }
+
     pub(super) fn sent(&self) -> SendPositions {
         self.read.iter().map(|(shard, position)| (*shard, *position)).collect()
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ModelClient {
     pub(super) name: ByteString,
     pub(super) durable: bool,
@@ -104,13 +108,8 @@ impl ModelClient {
             name: ByteString::from(name),
             durable,
             script: script.iter().copied().collect(),
-            conn: None,
-            connecting: None,
-            in_progress: None,
-            waits: false,
-            conns: 0,
-            publishes: 0,
             numbers: super::world::NUMBERS * index as u64,
+            ..ModelClient::default()
         }
     }
 

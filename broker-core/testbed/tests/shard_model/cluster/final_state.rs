@@ -3,7 +3,6 @@
 use super::shards::number;
 use super::world::{ClusterModel, NUMBERS};
 use super::{DURABLE, WATCHER};
-use broker_core::ids::ShardId;
 use broker_core::internal::shard::Op;
 use broker_core::time::Duration;
 use quorate_testbed::packets::topic_filter;
@@ -51,8 +50,7 @@ impl ClusterModel {
         self.check_own_topics();
         // Advance the clock, so that temporary state expires.
         self.shards.clock = self.shards.clock + Duration::from_secs(100);
-        let all: Vec<ShardId> = self.shards.all().collect();
-        for shard in all {
+        for shard in self.shards.all() {
             self.shards.apply(shard, None, Op::Tick);
         }
         self.shards.check_replicas();

@@ -73,12 +73,8 @@ impl ClusterModel {
     pub(super) fn run(scripts: &[Vec<ClientAction>], shards: u16, seed: u64) -> ClusterModel {
         let client = |(index, script): (usize, &Vec<ClientAction>)| {
             let durable = index < DURABLE;
-            ModelClient::new(
-                index,
-                format!("{}{index}", if durable { "durable" } else { "clean" }),
-                durable,
-                script,
-            )
+            let name = format!("{}{index}", if durable { "durable" } else { "clean" });
+            ModelClient::new(index, name, durable, script)
         };
         let mut clients: Vec<ModelClient> = scripts.iter().enumerate().map(client).collect();
         clients.push(ModelClient::new(WATCHER, "watcher".to_owned(), true, &[]));
@@ -120,20 +116,12 @@ impl ClusterModel {
         let ApplyResult::Attached { session, .. } = verdict else { panic!("{verdict:?}") };
         let filters = vec![(topic_filter("will/#"), at_most(QoS::ExactlyOnce))];
         self.shards.apply(home, None, Op::Subscribe { session, subscription_id: None, filters });
-        let all: Vec<ShardId> = self.shards.all().collect();
-        for to in all {
+        for to in self.shards.all() {
             while self.shards.may_forward(home, to) {
                 self.shards.forward(home, to, &mut self.rng);
             }
         }
-        let conn = ModelConn {
-            number: 0,
-            gateway: 0,
-            fencing_token: session,
-            touched: Default::default(),
-            read: BTreeMap::new(),
-        };
-        self.clients[WATCHER].conn = Some(conn);
+        self.clients[WATCHER].conn = Some(ModelConn::new(0, 0, session, Default::default()));
     }
 
     fn choose(&mut self) -> Option<ModelStep> {
