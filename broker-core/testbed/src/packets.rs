@@ -8,7 +8,9 @@ use broker_core::codec::packet::{
 use broker_core::codec::{Packet, ReasonCode, Version};
 use broker_core::ids::PacketId;
 use broker_core::internal::annotation::RECORDING_ID;
+use broker_core::internal::message::Message;
 use broker_core::{TopicFilter, TopicName};
+use bytes::Bytes;
 
 /// At most once.
 pub const QOS0: QoS = QoS::AtMostOnce;
@@ -42,6 +44,12 @@ pub fn v3(connect: Connect) -> Connect {
 /// The same CONNECT with a Receive Maximum.
 pub fn with_receive_max(receive_max: u16, mut connect: Connect) -> Connect {
     connect.properties.receive_max = receive_max.try_into().ok();
+    connect
+}
+
+/// The same CONNECT with a Maximum Packet Size.
+pub fn with_packet_size_max(bytes: u32, mut connect: Connect) -> Connect {
+    connect.properties.packet_bytes_max = bytes.try_into().ok();
     connect
 }
 
@@ -101,6 +109,13 @@ pub fn expiring(topic: &str, payload: &str, expiry_s: u32) -> Publish {
     let mut message = message(topic, payload);
     message.properties.message_expiry_s = Some(expiry_s);
     message
+}
+
+/// A message as a shard stores it, and as an administrator publishes it. It has no publisher or properties.
+pub fn stored_message(topic: &str, payload: impl Into<Bytes>, qos: QoS) -> Message {
+    let (topic, payload) = (topic_name(topic), payload.into());
+    let (properties, publisher) = Default::default();
+    Message { topic, payload, qos, retain: false, properties, publisher, expires_at: None }
 }
 
 /// The PUBLISH of `message`. QoS 0 ignores `id`.

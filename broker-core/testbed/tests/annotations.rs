@@ -161,16 +161,7 @@ fn times_follow_a_clock_step_and_cannot_be_forged() {
         let from = bed.wall().as_millis();
         let properties = PublishProperties { topic_alias: 1.try_into().ok(), ..timestamped(1) };
         bed.publish(sensor, Publish { properties, ..message("lab/a", "publish") });
-        let (topic, payload, publisher) = (topic_name("lab/a"), "admin".into(), "".into());
-        let forged = Message {
-            topic,
-            payload,
-            qos: QOS0,
-            retain: false,
-            properties: timestamped(1),
-            publisher,
-            expires_at: None,
-        };
+        let forged = Message { properties: timestamped(1), ..stored_message("lab/a", "admin", QOS0) };
         bed.execute(AdminCommand::Publish(forged)).expect("published");
         bed.drop_connection(sensor);
         let possible: Vec<_> = (from..=bed.wall().as_millis()).map(timestamped).collect();
@@ -188,9 +179,7 @@ fn the_time_is_omitted_if_it_exceeds_the_maximum_packet_size() {
         let mut bed = recording(SINGLE, |_| {});
         add_logger(&mut bed, 1, "lab/#", QOS1);
         measure(&mut bed, 0..1);
-        let mut connect = durable("logger");
-        connect.properties.packet_bytes_max = std::num::NonZeroU32::new(bytes_max);
-        let logger = bed.connect_with(connect);
+        let logger = bed.connect_with(with_packet_size_max(bytes_max, durable("logger")));
         assert_eq!(bed.drain(logger)[0].properties.user.len(), properties);
     }
 }
@@ -294,9 +283,7 @@ fn a_retained_value_is_not_overtaken_after_queueing_is_disabled() {
     add_logger(&mut bed, 1, "door", QOS1);
     bed.publish(sensor, message("door", "open"));
     bed.node_mut(1).annotate_messages(MessageOptions::default());
-    let mut connect = durable("logger");
-    connect.properties.receive_max = std::num::NonZeroU16::new(1);
-    let logger = bed.connect_with(connect);
+    let logger = bed.connect_with(with_receive_max(1, durable("logger")));
     bed.send(logger, subscribe("lab/#", QOS1));
     bed.send(sensor, publish("lab/heat", "new", QOS0, 0));
     assert_eq!(payloads(&bed.drain(logger)), ["open", "old", "new"]);

@@ -48,17 +48,7 @@ fn an_administrator_cannot_publish_to_such_a_topic_but_can_delete_its_retained_m
     let conn = bed.connect_at(1, clean("pump"));
     bed.publish(conn, retained("lab/pump\n", "1"));
     let command = |payload: &'static str| {
-        let (properties, publisher) = Default::default();
-        let (topic, payload) = (topic_name("lab/pump\n"), payload.into());
-        AdminCommand::Publish(Message {
-            topic,
-            payload,
-            qos: QOS1,
-            retain: true,
-            properties,
-            publisher,
-            expires_at: None,
-        })
+        AdminCommand::Publish(Message { retain: true, ..stored_message("lab/pump\n", payload, QOS1) })
     };
     assert!(matches!(bed.execute(command("2")), Err(AdminError::Invalid(why)) if why.contains("U+000A")));
     bed.execute(command("")).expect("a deletion is accepted");

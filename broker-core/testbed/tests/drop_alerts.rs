@@ -62,8 +62,7 @@ fn qos_2_in_flight_to_a_member_that_ends_counts() {
 #[test]
 fn a_message_that_is_too_large_counts_if_it_was_acknowledged_and_so_does_a_retained_one() {
     let mut bed = Testbed::with(SINGLE, |config| config.limits.retained_messages_max = 1);
-    let mut small = durable("display");
-    small.properties.packet_bytes_max = 200.try_into().ok();
+    let small = with_packet_size_max(200, durable("display"));
     let (display, camera) = (bed.connect_at(1, small), bed.connect_at(1, clean("camera")));
     bed.subscribe(display, "lab/#");
     bed.send(camera, publish("lab/image", &"x".repeat(300), QoS::AtMostOnce, 0));

@@ -92,10 +92,7 @@ fn idle_shards_share_one_periodic_sync() {
     let mut bed = cluster(16);
     for number in 0..50 {
         let offline = Will { retain: true, ..will(&format!("lab/{number}/status"), "offline", 0) };
-        bed.connect_with(with_will(
-            offline,
-            Connect { keep_alive_s: 0, ..clean(&format!("device{number}")) },
-        ));
+        bed.connect_with(with_will(offline, clean(&format!("device{number}"))));
         bed.advance(TICK);
     }
     bed.syncs.clear();
@@ -241,7 +238,7 @@ fn single_node(durability: Durability) -> (Testbed, ConnId) {
         config.durability = durability;
     });
     bed.sync_delay = Duration::from_secs(10);
-    let sensor = bed.connect_with(Connect { keep_alive_s: 0, ..clean("sensor") });
+    let sensor = bed.connect_with(clean("sensor"));
     (bed, sensor)
 }
 
@@ -268,7 +265,7 @@ fn a_subscriber_gets_retained_qos0_at_once_and_only_async_durability_shares_sync
             (clean("reader"), "$share/group/lab/#"),
         ] {
             let (mut bed, sensor) = single_node(durability);
-            let reader = bed.subscriber(Connect { keep_alive_s: 0, ..connect }, filter);
+            let reader = bed.subscriber(connect, filter);
             let syncs = syncs_for(&mut bed, 200, |bed, _| {
                 bed.send(sensor, retain("lab/heat", "21.5", QOS0, 0));
                 receive(bed, reader);
@@ -322,7 +319,7 @@ fn a_deferred_publish_is_durable_before_a_client_can_rely_on_it() {
 fn a_long_deferral_is_no_stalled_disk() {
     let (mut bed, sensor) = single_node(Durability::Sync);
     bed.sync_delay = Duration::from_secs(60);
-    let logger = bed.connect_with(Connect { keep_alive_s: 0, ..durable_for("logger", 300) });
+    let logger = bed.connect_with(durable_for("logger", 300));
     let syncs = syncs_per_reading(&mut bed, sensor);
     assert!(syncs < 0.1 && bed.is_open(logger), "{syncs}");
     // The progress of the logger is deferred too.
@@ -342,7 +339,7 @@ fn a_cluster_shares_the_syncs_of_retained_qos0() {
         let mut bed = cluster(16);
         set_sync_delay(&mut bed, Duration::from_millis(delay_ms));
         bed.add_absent_subscriber("logger", "lab/#");
-        let sensor = bed.connect_at(1, Connect { keep_alive_s: 0, ..clean("sensor") });
+        let sensor = bed.connect_at(1, clean("sensor"));
         let syncs = syncs_for(&mut bed, 200, |bed, number| {
             bed.send(sensor, retain(&format!("lab/{number}/heat"), "21.5", QOS0, 0));
         });
@@ -393,7 +390,7 @@ fn a_long_sync_delay_does_not_delay_the_periodic_entries() {
     let mut bed = cluster(1);
     set_sync_delay(&mut bed, Duration::from_secs(10));
     let leader = bed.leaders(1)[0];
-    bed.connect_at(leader, Connect { keep_alive_s: 0, ..durable_for("device", 300) });
+    bed.connect_at(leader, durable_for("device", 300));
     bed.advance(Duration::from_secs(5));
     let ticks_until = |bed: &mut Testbed, has_pending_writes: bool| {
         (1..100).find(|_| {

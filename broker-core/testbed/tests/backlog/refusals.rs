@@ -163,15 +163,7 @@ fn a_durable_publisher_reconnects_before_a_later_message_can_overtake_a_refused_
 fn an_administrator_is_told_of_the_refusal() {
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = with_full_logger(shape);
-        let message = Message {
-            topic: topic_name("lab/heat"),
-            payload: "excess".into(),
-            qos: QOS1,
-            retain: false,
-            properties: Default::default(),
-            publisher: "operator".into(),
-            expires_at: None,
-        };
+        let message = Message { publisher: "operator".into(), ..stored_message("lab/heat", "excess", QOS1) };
         assert_eq!(bed.execute(AdminCommand::Publish(message)), Err(AdminError::QueueFull));
     }
 }

@@ -107,9 +107,7 @@ fn syncs_behind(oversized: u32, were_sent: bool) -> u32 {
     }
     harness.timeline();
     harness.stall_disk();
-    let mut connect = durable_for("s", 600);
-    connect.properties.packet_bytes_max = 64.try_into().ok();
-    harness.connect("sub", connect);
+    harness.connect("sub", with_packet_size_max(64, durable_for("s", 600)));
     let mut syncs = 0;
     while !harness.timeline().contains("sub < PUBLISH t=small") {
         assert!(harness.sync_if_urgent(), "delivery stalled after {syncs} syncs");

@@ -8,15 +8,9 @@ use broker_core::codec::packet::{PayloadFormat, WillProperties};
 use bytes::Bytes;
 use insta::assert_snapshot;
 use quorate_testbed::prelude::*;
-use std::num::NonZeroU32;
 
 fn without_problem_information(mut connect: Connect) -> Connect {
     connect.properties.request_problem_information = Some(false);
-    connect
-}
-
-fn with_packet_size_max(bytes: u32, mut connect: Connect) -> Connect {
-    connect.properties.packet_bytes_max = NonZeroU32::new(bytes);
     connect
 }
 

@@ -61,9 +61,7 @@ fn a_retry_does_not_publish_the_will_of_an_earlier_attempt() {
 #[test]
 fn oversized_connack_discards_the_will() {
     let mut harness = stalled();
-    let mut connect = with_will(will("will", "first", 0), clean("it"));
-    connect.properties.packet_bytes_max = 4.try_into().ok();
-    harness.connect("it", connect);
+    harness.connect("it", with_packet_size_max(4, with_will(will("will", "first", 0), clean("it"))));
     let timeline = recover(&mut harness);
     assert!(!harness.is_open("it") && !timeline.contains("PUBLISH will"), "{timeline}");
 }

@@ -1,6 +1,6 @@
 //! Helpers that apply requests from gateways and other shards to one shard of a cluster.
 
-use broker_core::codec::packet::{PublishProperties, QoS};
+use broker_core::codec::packet::QoS;
 use broker_core::ids::{NodeId, PacketId, SessionEpoch, SessionId, ShardId};
 use broker_core::internal::message::Message;
 use broker_core::internal::shard::entry::{AttachPrecondition, TakeoverDeliveryState};
@@ -12,7 +12,7 @@ use broker_core::membership::ShardMap;
 use broker_core::time::WallTime;
 use bytes::Bytes;
 use bytestring::ByteString;
-use quorate_testbed::packets::{topic_filter, topic_name};
+use quorate_testbed::packets::{stored_message, topic_filter};
 use std::rc::Rc;
 
 /// Shard 1 of four. It holds topics used by sessions whose home is another shard.
@@ -61,15 +61,8 @@ pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -
 }
 
 pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> PublishOp {
-    let message = Message {
-        topic: topic_name("t"),
-        payload: Bytes::from(payload),
-        qos: if inbound.is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce },
-        retain: true,
-        properties: PublishProperties::default(),
-        publisher: ByteString::from("a"),
-        expires_at: None,
-    };
+    let qos = if inbound.is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce };
+    let message = Message { retain: true, publisher: "a".into(), ..stored_message("t", payload, qos) };
     let inbound = inbound.and_then(PacketId::new);
     PublishOp { session: session(epoch), inbound, message: Rc::new(message) }
 }

@@ -1,7 +1,7 @@
 //! Property test of a single shard: the same entries produce the same snapshot, restoring a
 //! snapshot does not change behavior, and the state is consistent after every entry.
 
-use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
+use broker_core::codec::packet::{QoS, RetainHandling, SubscriptionOptions};
 use broker_core::ids::{Lsn, PacketId, QueuePos, SessionEpoch, ShardId};
 use broker_core::internal::message::Message;
 use broker_core::internal::replication::local::{StandaloneLog, decode};
@@ -12,10 +12,9 @@ use broker_core::internal::shard::{
 };
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::{Durability, FeatureLevel};
-use bytes::Bytes;
 use bytestring::ByteString;
 use proptest::prelude::*;
-use quorate_testbed::packets::{topic_filter, topic_name};
+use quorate_testbed::packets::{stored_message, topic_filter};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -143,7 +142,7 @@ fn op(state: &ShardState, client: usize, action: &RandomAction, stale: bool) -> 
             let will = will.map(|(delay_s, retain)| StoredWill {
                 delay_s,
                 expiry_s: None,
-                message: message(client, 0, QoS::AtLeastOnce, retain, 5, None),
+                message: message(client, 0, QoS::AtLeastOnce, retain, 5),
             });
             let old = match (old, session_state) {
                 (0, Some(session_state)) => TakeoverDeliveryState::Sent(
@@ -184,7 +183,7 @@ fn op(state: &ShardState, client: usize, action: &RandomAction, stale: bool) -> 
             Op::Publish(PublishOp {
                 session: session?,
                 inbound: PacketId::new(id).filter(|_| durable && qos == QoS::ExactlyOnce),
-                message: Rc::new(message(client, topic, qos, retain, bytes, expires_at)),
+                message: Rc::new(Message { expires_at, ..message(client, topic, qos, retain, bytes) }),
             })
         }
         RandomAction::Release { id } => Op::Release { session: session?, id: PacketId::new(id)? },
@@ -225,23 +224,9 @@ fn limits(queue_messages_max: u32) -> QueueLimits {
     }
 }
 
-fn message(
-    client: usize,
-    at: usize,
-    qos: QoS,
-    retain: bool,
-    bytes: usize,
-    expires_at: Option<WallTime>,
-) -> Message {
-    Message {
-        topic: topic_name(TOPICS[at]),
-        payload: Bytes::from(vec![b'x'; bytes]),
-        qos,
-        retain,
-        properties: PublishProperties::default(),
-        publisher: ByteString::from_static(CLIENTS[client]),
-        expires_at,
-    }
+fn message(client: usize, topic: usize, qos: QoS, retain: bool, bytes: usize) -> Message {
+    let publisher = ByteString::from_static(CLIENTS[client]);
+    Message { retain, publisher, ..stored_message(TOPICS[topic], vec![b'x'; bytes], qos) }
 }
 
 /// Round-trips an entry through its WAL encoding.

@@ -5,7 +5,7 @@ use super::gateway::{ModelGateway, is_answer};
 use super::history::ModelHistory;
 use super::shards::{ModelShards, number};
 use super::{DURABLE, GATEWAYS, WATCHER};
-use broker_core::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
+use broker_core::codec::packet::{QoS, SubscriptionOptions};
 use broker_core::ids::{NodeId, QueuePos, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::message::Message;
@@ -13,8 +13,7 @@ use broker_core::internal::shard::state::read::PendingPacket;
 use broker_core::internal::shard::{
     ApplyResult, DeliveryStep, FencingToken, GatewayId, Op, RequestSender, SideEffect,
 };
-use bytes::Bytes;
-use quorate_testbed::packets::{topic_filter, topic_name};
+use quorate_testbed::packets::{stored_message, topic_filter};
 use std::collections::BTreeMap;
 
 /// The step at which fault injection stops. After it, only steps that make progress are chosen.
@@ -302,15 +301,8 @@ impl ClusterModel {
     }
 
     pub(super) fn message(&self, client: usize, topic: &str, qos: QoS, retain: bool, number: u64) -> Message {
-        Message {
-            topic: topic_name(topic),
-            payload: Bytes::copy_from_slice(&number.to_be_bytes()),
-            qos,
-            retain,
-            properties: PublishProperties::default(),
-            publisher: self.clients[client].name.clone(),
-            expires_at: None,
-        }
+        let publisher = self.clients[client].name.clone();
+        Message { retain, publisher, ..stored_message(topic, number.to_be_bytes().to_vec(), qos) }
     }
 
     pub(super) fn draw(&mut self, bound: usize) -> usize {
