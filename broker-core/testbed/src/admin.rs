@@ -1,6 +1,6 @@
 //! An operator's actions: health queries, commands, membership changes, backup and restore.
 
-use super::{TICK, Testbed};
+use super::{ClusterSize, TICK, Testbed};
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::{AdminApi, AdminCommand, AdminError, AdminOutcome, SettingsChange};
 use broker_core::internal::backup::{
@@ -88,6 +88,13 @@ impl Testbed {
         let summary = complete(backup::take(self, &mut file, id, "test".to_owned()));
         file.get_mut().truncate(summary.expect("the backup succeeds").bytes as usize);
         file.into_inner()
+    }
+
+    /// Takes a backup, and restores it on new nodes with the default configuration.
+    pub fn restored_on(&mut self, shape: ClusterSize) -> Testbed {
+        let mut target = Testbed::new(shape);
+        target.restore(&self.backup()).expect("the restore succeeds");
+        target
     }
 
     /// Restores a backup, and checks the invariants of every replica.

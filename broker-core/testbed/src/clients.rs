@@ -91,6 +91,13 @@ impl Testbed {
         assert!(matches!(self.next(conn), Some(Packet::SubAck(_))), "SUBACK for {filter}");
     }
 
+    /// Subscribes with `qos`, and checks that no message arrives within a second.
+    #[track_caller]
+    pub fn subscribe_expecting_nothing(&mut self, conn: ConnId, filter: &str, qos: QoS) {
+        self.send(conn, subscribe(filter, qos));
+        assert_eq!(self.drain(conn), []);
+    }
+
     /// Connects to `node`, and subscribes with QoS 2.
     pub fn subscriber_at(&mut self, node: u32, connect: Connect, filter: &str) -> ConnId {
         let conn = self.connect_at(node, connect);
@@ -163,10 +170,21 @@ impl Testbed {
         payloads(&self.drain(conn))
     }
 
-    /// Resumes a session, and returns the sorted payloads that it receives.
-    pub fn payloads_of(&mut self, client_id: &str) -> Vec<String> {
+    /// Connects to a durable session at `node`, and returns the messages that it receives.
+    pub fn resume_at(&mut self, node: u32, client_id: &str) -> Vec<Publish> {
+        let conn = self.connect_at(node, durable(client_id));
+        self.drain(conn)
+    }
+
+    /// Resumes a session, and returns the payloads that it receives, in their order.
+    pub fn resume(&mut self, client_id: &str) -> Vec<String> {
         let conn = self.connect(client_id, true);
-        let mut payloads = self.drain_payloads(conn);
+        self.drain_payloads(conn)
+    }
+
+    /// Like [`Testbed::resume`], but sorts the payloads.
+    pub fn payloads_of(&mut self, client_id: &str) -> Vec<String> {
+        let mut payloads = self.resume(client_id);
         payloads.sort();
         payloads
     }

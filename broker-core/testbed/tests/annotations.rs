@@ -25,9 +25,9 @@ fn routes(config: &mut Config) {
     config.federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
 }
 
-/// Publishes readings with QoS 0 at node 1, and returns their arrival time.
-fn measure(bed: &mut Testbed, numbers: Range<usize>) -> u64 {
-    let sensor = bed.connect_at(1, v3(clean("sensor")));
+/// Publishes readings with QoS 0 at `node`, and returns their arrival time.
+pub(crate) fn measure(bed: &mut Testbed, node: u32, numbers: Range<usize>) -> u64 {
+    let sensor = bed.connect_at(node, v3(clean("sensor")));
     let time = bed.wall().as_millis();
     bed.send_together(readings(numbers).iter().map(|it| (sensor, publish("lab/heat", it, QOS0, 0))));
     bed.drop_connection(sensor);
@@ -37,14 +37,8 @@ fn measure(bed: &mut Testbed, numbers: Range<usize>) -> u64 {
 /// Leaves a durable session "logger" with one subscription at `node`.
 fn add_logger(bed: &mut Testbed, node: u32, filter: &str, qos: QoS) {
     let logger = bed.connect_at(node, durable("logger"));
-    bed.send(logger, subscribe(filter, qos));
-    assert_eq!(bed.drain(logger), []);
+    bed.subscribe_expecting_nothing(logger, filter, qos);
     bed.drop_connection(logger);
-}
-
-fn resume(bed: &mut Testbed, node: u32) -> Vec<Publish> {
-    let logger = bed.connect_at(node, durable("logger"));
-    bed.drain(logger)
 }
 
 fn timestamped(time: u64) -> PublishProperties {
@@ -74,13 +68,13 @@ fn a_backlog_on_disk_survives_a_restart_and_a_restore() {
     ] {
         let mut bed = recording(from, |_| {});
         add_logger(&mut bed, 1, filter, qos);
-        let time = measure(&mut bed, 0..300);
+        let time = measure(&mut bed, 1, 0..300);
         bed.restart();
         assert!(!files(&mut bed, 1).is_empty());
         let mut target = recording(to, |_| {});
         target.restore(&bed.backup()).expect("restored");
         for mut bed in [bed, target] {
-            assert_readings(&resume(&mut bed, 1), 0..300, time);
+            assert_readings(&bed.resume_at(1, "logger"), 0..300, time);
             bed.check();
         }
     }
@@ -90,11 +84,11 @@ fn a_backlog_on_disk_survives_a_restart_and_a_restore() {
 fn a_new_member_delivers_the_backlog_after_a_failover() {
     let mut bed = recording(THREE, |_| {});
     add_logger(&mut bed, 1, "lab/#", QOS1);
-    let time = measure(&mut bed, 0..20);
+    let time = measure(&mut bed, 1, 0..20);
     bed.add_member(4);
     bed.kill(1);
     bed.advance(WAIT);
-    assert_readings(&resume(&mut bed, 4), 0..20, time);
+    assert_readings(&bed.resume_at(4, "logger"), 0..20, time);
 }
 
 #[test]
@@ -106,7 +100,7 @@ fn qos0_is_not_sent_again_after_a_crash() {
         bed.send(sensor, publish("lab/heat", "once", QOS0, 0));
         assert!(matches!(bed.next(logger), Some(Packet::Publish(_))));
         bed.restart();
-        assert_eq!(resume(&mut bed, 1), []);
+        assert_eq!(bed.resume_at(1, "logger"), []);
     }
 }
 
@@ -117,9 +111,9 @@ fn the_first_queued_message_does_not_overtake_a_buffered_one() {
     let queueing = bed.config.messages.clone().expect("options");
     for (number, options) in [(0, MessageOptions::default()), (1, queueing)] {
         bed.node_mut(1).annotate_messages(options);
-        measure(&mut bed, number..number + 1);
+        measure(&mut bed, 1, number..number + 1);
     }
-    assert_eq!(payloads(&resume(&mut bed, 2)), readings(1..2));
+    assert_eq!(payloads(&bed.resume_at(2, "logger")), readings(1..2));
 }
 
 #[test]
@@ -139,12 +133,12 @@ fn a_qos0_subscription_queues_only_the_selected_topics() {
 fn by_default_the_time_is_stored_but_subscribers_see_no_change() {
     let mut bed = recording(SINGLE, |config| config.messages = Some(MessageOptions::default()));
     add_logger(&mut bed, 1, "lab/#", QOS1);
-    measure(&mut bed, 0..1);
+    measure(&mut bed, 1, 0..1);
     let (sensor, time) = (bed.connect_with(clean("sensor")), bed.wall().as_millis());
     bed.publish(sensor, Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") });
     bed.restart();
     assert_eq!(retained_time(&bed, 1), Some(time));
-    let properties: Vec<_> = resume(&mut bed, 1).into_iter().map(|it| it.properties).collect();
+    let properties: Vec<_> = bed.resume_at(1, "logger").into_iter().map(|it| it.properties).collect();
     assert_eq!(properties, [PublishProperties::default()]);
 }
 
@@ -166,7 +160,7 @@ fn times_follow_a_clock_step_and_cannot_be_forged() {
         bed.drop_connection(sensor);
         let possible: Vec<_> = (from..=bed.wall().as_millis()).map(timestamped).collect();
         bed.advance(WAIT);
-        let delivered = resume(&mut bed, 1);
+        let delivered = bed.resume_at(1, "logger");
         assert_eq!(payloads(&delivered), ["publish", "admin", "will"]);
         assert!(delivered.iter().all(|it| possible.contains(&it.properties)), "{from}: {delivered:?}");
     }
@@ -178,7 +172,7 @@ fn the_time_is_omitted_if_it_exceeds_the_maximum_packet_size() {
     for (bytes_max, properties) in [(60, 0), (61, 1)] {
         let mut bed = recording(SINGLE, |_| {});
         add_logger(&mut bed, 1, "lab/#", QOS1);
-        measure(&mut bed, 0..1);
+        measure(&mut bed, 1, 0..1);
         let logger = bed.connect_with(with_packet_size_max(bytes_max, durable("logger")));
         assert_eq!(bed.drain(logger)[0].properties.user.len(), properties);
     }
@@ -188,9 +182,9 @@ fn the_time_is_omitted_if_it_exceeds_the_maximum_packet_size() {
 fn a_migrating_session_takes_its_qos0_backlog_along() {
     let mut bed = recording(THREE, routes);
     add_logger(&mut bed, 2, "lab/#", QOS1);
-    let time = measure(&mut bed, 0..50);
+    let time = measure(&mut bed, 1, 0..50);
     bed.advance(WAIT);
-    assert_readings(&resume(&mut bed, 3), 0..50, time);
+    assert_readings(&bed.resume_at(3, "logger"), 0..50, time);
 }
 
 #[test]
@@ -228,7 +222,7 @@ fn finish_migration(bed: &mut Testbed, logger: ConnId) -> Vec<String> {
 fn a_lost_chunk_acknowledgement_does_not_repeat_qos0() {
     let mut bed = recording(THREE, routes);
     add_logger(&mut bed, 2, "lab/#", QOS1);
-    measure(&mut bed, 0..5);
+    measure(&mut bed, 1, 0..5);
     let logger = start_migration(&mut bed);
     bed.network.delayed = Some((3, 2));
     bed.settle();
@@ -254,15 +248,13 @@ fn a_federated_group_queues_and_reassigns_qos0() {
     for other_node in [2, 3] {
         let mut bed = recording(THREE, routes);
         add_logger(&mut bed, 2, "$share/g/lab/#", QOS1);
-        let time = measure(&mut bed, 0..4);
+        let time = measure(&mut bed, 1, 0..4);
         let other = bed.connect_at(other_node, durable("other"));
-        bed.send(other, subscribe("$share/g/lab/#", QOS1));
-        assert_eq!(bed.drain(other), []);
+        bed.subscribe_expecting_nothing(other, "$share/g/lab/#", QOS1);
         bed.drop_connection(other);
         bed.connect_at(2, clean("logger"));
         bed.advance(WAIT);
-        let other = bed.connect_at(other_node, durable("other"));
-        assert_readings(&bed.drain(other), 0..4, time);
+        assert_readings(&bed.resume_at(other_node, "other"), 0..4, time);
     }
 }
 
@@ -272,7 +264,7 @@ fn the_property_is_not_reserved_unless_the_driver_annotates() {
     add_logger(&mut bed, 1, "lab/#", QOS1);
     let sensor = bed.connect_with(clean("sensor"));
     bed.publish(sensor, Publish { properties: timestamped(1), ..message("lab/heat", "21.5") });
-    assert_eq!(resume(&mut bed, 1)[0].properties, timestamped(1));
+    assert_eq!(bed.resume_at(1, "logger")[0].properties, timestamped(1));
 }
 
 #[test]
@@ -295,7 +287,7 @@ fn a_member_with_qos0_gets_the_backlog_only_if_no_member_would_acknowledge_it() 
         let mut bed = recording(shape, |_| {});
         bed.add_absent_subscriber("worker", "$share/g/#");
         add_logger(&mut bed, 1, "$share/g/#", QOS0);
-        measure(&mut bed, 0..3);
+        measure(&mut bed, 1, 0..3);
         let logger = bed.connect_at(1, durable("logger"));
         assert_eq!(bed.drain(logger), []);
         bed.connect_with(clean("worker"));
@@ -304,8 +296,8 @@ fn a_member_with_qos0_gets_the_backlog_only_if_no_member_would_acknowledge_it() 
         bed.drop_connection(logger);
         let sensor = bed.connect_with(clean("camera"));
         bed.publish(sensor, message("camera", "not selected"));
-        measure(&mut bed, 3..5);
-        assert_eq!(payloads(&resume(&mut bed, 1)), readings(3..5));
+        measure(&mut bed, 1, 3..5);
+        assert_eq!(payloads(&bed.resume_at(1, "logger")), readings(3..5));
         bed.check();
     }
 }
@@ -329,7 +321,7 @@ fn an_upgraded_backlog_survives_a_visit_without_acknowledgements() {
         });
         add_logger(&mut bed, 1, filter, QOS2);
         bed.advance(WAIT);
-        measure(&mut bed, 0..150);
+        measure(&mut bed, 1, 0..150);
         let camera = bed.connect_with(clean("camera"));
         bed.send(camera, publish("camera", "not selected", QOS0, 0));
         assert_eq!(bed.next(camera), None);
@@ -337,7 +329,7 @@ fn an_upgraded_backlog_survives_a_visit_without_acknowledgements() {
         assert!(matches!(bed.next(visit), Some(Packet::Publish(_))));
         bed.drop_connection(visit);
         bed.restart();
-        let delivered = resume(&mut bed, 1);
+        let delivered = bed.resume_at(1, "logger");
         assert_eq!(payloads(&delivered), readings(0..150));
         assert!(delivered.iter().all(|it| it.qos == QOS1 && it.properties == PublishProperties::default()));
         bed.check();
@@ -349,8 +341,7 @@ fn an_upgraded_message_is_not_acknowledged_and_stays_in_order_for_clean_sessions
     for (shape, qos) in [(SINGLE, QOS0), (THREE, QOS0), (THREE, QOS1)] {
         let mut bed = Testbed::with(shape, upgrading);
         let (display, sensor) = (bed.connect_with(clean("display")), bed.connect_with(clean("sensor")));
-        bed.send(display, subscribe("lab/#", qos));
-        assert_eq!(bed.drain(display), []);
+        bed.subscribe_expecting_nothing(display, "lab/#", qos);
         bed.publish(sensor, message("lab/heat", "0"));
         let packets =
             [("1", QOS0), ("2", QOS1), ("3", QOS0)].map(|(text, qos)| publish("lab/heat", text, qos, 1));
@@ -372,9 +363,9 @@ fn a_full_queue_does_not_refuse_an_upgraded_message_for_other_subscribers() {
             config.backlog.overflow = Overflow::Refuse;
         });
         add_logger(&mut bed, 1, "lab/#", QOS1);
-        measure(&mut bed, 0..8);
+        measure(&mut bed, 1, 0..8);
         bed.add_absent_subscriber("other", "lab/#");
-        measure(&mut bed, 8..9);
+        measure(&mut bed, 1, 8..9);
         assert_eq!(bed.payloads_of("other"), readings(8..9));
     }
 }
@@ -389,14 +380,13 @@ fn only_a_client_that_asks_gets_arrival_times_and_it_cannot_forge_them() {
         let mut connect_sensor = clean("sensor");
         connect_sensor.properties.user.clone_from(&connect.properties.user);
         let (sensor, recorder) = (bed.connect_at(1, connect_sensor), bed.connect_at(1, connect));
-        bed.send(recorder, subscribe("lab/#", QOS1));
-        assert_eq!(bed.drain(recorder), []);
+        bed.subscribe_expecting_nothing(recorder, "lab/#", QOS1);
         let time = bed.wall().as_millis();
         let forged = Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") };
         bed.publish(sensor, forged);
         let properties = |all: Vec<Publish>| all.into_iter().map(|it| it.properties).collect::<Vec<_>>();
         assert_eq!(properties(bed.drain(recorder)), [timestamped(time)]);
-        assert_eq!(properties(resume(&mut bed, 1)), [PublishProperties::default()]);
+        assert_eq!(properties(bed.resume_at(1, "logger")), [PublishProperties::default()]);
     }
 }
 
@@ -405,12 +395,12 @@ fn upgrades_can_be_added_and_removed_while_a_node_runs() {
     for shape in [SINGLE, THREE] {
         let mut bed = Testbed::with(shape, |config| config.messages = Some(MessageOptions::default()));
         add_logger(&mut bed, 1, "lab/#", QOS1);
-        measure(&mut bed, 0..1);
+        measure(&mut bed, 1, 0..1);
         bed.node_mut(1).set_qos0_upgrades(vec![topic_filter("lab/#")]);
-        measure(&mut bed, 1..3);
+        measure(&mut bed, 1, 1..3);
         bed.node_mut(1).set_qos0_upgrades(Vec::new());
-        measure(&mut bed, 3..7);
+        measure(&mut bed, 1, 3..7);
         bed.advance(WAIT);
-        assert_eq!(resume(&mut bed, 1).iter().map(|it| it.qos).collect::<Vec<_>>(), [QOS1; 2]);
+        assert_eq!(bed.resume_at(1, "logger").iter().map(|it| it.qos).collect::<Vec<_>>(), [QOS1; 2]);
     }
 }

@@ -51,11 +51,6 @@ fn spread(bed: &mut Testbed, sensor: ConnId, count: usize) {
     (0..count).for_each(|number| bed.publish(sensor, message(&format!("lab/{number}"), "21.5")));
 }
 
-fn logged(bed: &mut Testbed) -> Vec<String> {
-    let logger = bed.connect("logger", true);
-    bed.drain_payloads(logger)
-}
-
 /// The message segments of a node.
 pub(crate) fn files(bed: &mut Testbed, node: u32) -> BTreeMap<String, Vec<u8>> {
     bed.files(node).0.clone().into_iter().filter(|(name, _)| name.starts_with("messages-")).collect()
@@ -81,7 +76,7 @@ fn queue_grows_beyond_its_limit_on_disk_and_its_files_are_deleted_after_delivery
         assert!(!String::from_utf8_lossy(snapshots.expect("a snapshot").1).contains("reading 0100"));
         bed.restart();
         bed.check();
-        assert_eq!(logged(&mut bed), readings(0..1_600));
+        assert_eq!(bed.resume("logger"), readings(0..1_600));
         assert_eq!(files(&mut bed, 1).len(), 0);
     }
 }
@@ -107,7 +102,7 @@ fn policy_decides_about_a_full_queue_while_disk_space_is_low() {
             let sensor = bed.connect("sensor", true);
             publish_readings(&mut bed, sensor, 61..62);
             bed.check();
-            assert_eq!(logged(&mut bed), kept.map(readings).concat(), "{overflow:?}");
+            assert_eq!(bed.resume("logger"), kept.map(readings).concat(), "{overflow:?}");
         }
     }
 }
@@ -123,7 +118,7 @@ fn few_messages_of_another_session_do_not_keep_whole_segments() {
         }
         let bytes = |bed: &mut Testbed| files(bed, 1).values().map(Vec::len).sum::<usize>();
         let before = bytes(&mut bed);
-        assert_eq!(logged(&mut bed).len(), 160);
+        assert_eq!(bed.resume("logger").len(), 160);
         bed.advance(WAIT);
         assert!((1..before / 4).contains(&bytes(&mut bed)));
         bed.restart();
@@ -154,7 +149,7 @@ fn lagging_replica_fetches_the_segments_of_its_snapshot() {
     bed.advance(WAIT);
     assert!(!bed.has_event(|event| matches!(event, Event::SegmentRepaired { .. })), "installed too early");
     let (mut target, _) = rescue(&[bed.take_files(1)]).expect("salvaged");
-    assert_eq!(logged(&mut target), readings(0..200));
+    assert_eq!(target.resume("logger"), readings(0..200));
 }
 
 #[test]
@@ -176,7 +171,7 @@ fn snapshot_that_takes_many_turns_to_decode_is_installed_once() {
         let is_install = |event: &Event| matches!(event, Event::StateTaken { .. });
         assert_eq!(bed.count_events(is_install), 1);
         let (mut target, _) = rescue(&[bed.take_files(1)]).expect("salvaged");
-        assert_eq!(logged(&mut target), readings(0..count));
+        assert_eq!(target.resume("logger"), readings(0..count));
         let viewer = target.connect("viewer", false);
         target.subscribe(viewer, "images/#");
         assert_eq!(target.drain(viewer).len(), 30);
@@ -202,7 +197,7 @@ fn leader_repairs_a_corrupt_page_during_delivery() {
     let (mut bed, sensor) = with_logger(THREE, Overflow::DropNewest);
     publish_readings(&mut bed, sensor, 0..100);
     (1..=3).for_each(|node| corrupt(&mut bed, node, &format!("reading 00{}0", 2 * node)));
-    assert_eq!(logged(&mut bed), readings(0..100));
+    assert_eq!(bed.resume("logger"), readings(0..100));
 }
 
 #[test]
@@ -212,13 +207,13 @@ fn single_node_stops_at_a_corrupt_page_and_a_salvage_loses_only_that_page() {
     // Wait for a snapshot to replace the WAL records, which hold a second copy of the messages.
     bed.advance(WAIT);
     corrupt(&mut bed, 1, "reading 0020");
-    assert_eq!(logged(&mut bed), readings(0..20));
+    assert_eq!(bed.resume("logger"), readings(0..20));
     assert_eq!(bed.count_events(|event| matches!(event, Event::SegmentDamaged { .. })), 1);
     bed.advance(WAIT);
     assert_eq!(damaged_files(&mut bed, 1), 1);
     let (mut target, warnings) = rescue(&[bed.take_files(1)]).expect("salvaged");
     assert!(warnings.contains("MISSING: 1 queued messages"), "{warnings}");
-    assert_eq!(logged(&mut target), readings(21..200));
+    assert_eq!(target.resume("logger"), readings(21..200));
 }
 
 #[test]
@@ -262,7 +257,7 @@ fn one_member_with_little_space_causes_no_drop() {
         publish_readings(&mut bed, sensor, number..number + 1);
         bed.set_disk_space(&[node], DiskSpace { bytes: 1 << 32, reserve: 0 });
     }
-    assert_eq!(logged(&mut bed), readings(0..63));
+    assert_eq!(bed.resume("logger"), readings(0..63));
 }
 
 #[test]
@@ -281,7 +276,7 @@ fn full_voter_supports_a_new_leader_during_a_replica_move() {
     bed.start(leader);
     bed.advance(4 * WAIT);
     assert!(bed.metadata(full).assignments()[&ShardId(0)].settled, "{:?}", bed.health(full));
-    assert_eq!(logged(&mut bed), readings(0..3));
+    assert_eq!(bed.resume("logger"), readings(0..3));
 }
 
 #[test]
@@ -297,7 +292,7 @@ fn absent_session_is_full_across_shards_until_it_returns() {
         assert_eq!(bed.drain(logger).len(), LIMIT, "{shape:?}");
         bed.drop_connection(logger);
         spread(&mut bed, sensor, 10);
-        assert_eq!(logged(&mut bed).len(), 10);
+        assert_eq!(bed.resume("logger").len(), 10);
     }
 }
 
@@ -328,7 +323,7 @@ fn file_that_is_put_back_ends_the_alert() {
     publish_readings(&mut bed, sensor, 0..200);
     let intact = files(&mut bed, 1);
     corrupt(&mut bed, 1, "reading 0150");
-    assert_eq!((logged(&mut bed), damaged_files(&mut bed, 1)), (readings(0..150), 1));
+    assert_eq!((bed.resume("logger"), damaged_files(&mut bed, 1)), (readings(0..150), 1));
     bed.files(1).0.extend(intact);
     bed.advance(2 * WAIT);
     assert_eq!(damaged_files(&mut bed, 1), 0);

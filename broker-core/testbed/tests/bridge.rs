@@ -37,6 +37,10 @@ fn start(shape: ClusterSize, bridge: BridgeConfig) -> (Testbed, ConnId) {
     (bed, client)
 }
 
+fn outgoing_only() -> BridgeConfig {
+    BridgeConfig { incoming: Vec::new(), ..config() }
+}
+
 fn connack(session_present: bool) -> ConnAck {
     ConnAck::new(session_present, ReasonCode::Success)
 }

@@ -242,8 +242,7 @@ fn backlog_survives_a_backup() {
     let member = join_with(&mut source, "member", 1, QOS1);
     publish_readings(&mut source, sensor, 0..100);
     source.drop_connection(member);
-    let mut target = Testbed::new(SINGLE);
-    target.restore(&source.backup()).expect("restored");
+    let mut target = source.restored_on(SINGLE);
     let newcomer = join(&mut target, "newcomer");
     assert_eq!(received(&mut target, newcomer), readings(1..100));
     assert_eq!(target.payloads_of("member"), readings(0..1));

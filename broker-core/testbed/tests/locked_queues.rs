@@ -175,8 +175,7 @@ fn a_backup_has_the_locked_messages() {
         let mut source = locked_backlog(shape, "lab/#");
         let logger = resume(&mut source);
         assert_eq!(source.drain_payloads(logger), NONE);
-        let mut target = Testbed::new(shape);
-        target.restore(&source.backup()).expect("the target is empty");
+        let mut target = source.restored_on(shape);
         let logger = resume(&mut target);
         assert_eq!(target.drain_payloads(logger), readings("freezer", 0..60));
     }

@@ -38,9 +38,8 @@ fn field(json: &str, name: &str) -> Option<String> {
 /// The state of each device: `online`, or the reason of its disconnect.
 fn states(bed: &mut Testbed) -> Vec<String> {
     bed.check();
-    let watcher = bed.connect("watcher", true);
     let mut latest: BTreeMap<String, (u64, Option<String>)> = BTreeMap::new();
-    for json in bed.drain_payloads(watcher) {
+    for json in bed.resume("watcher") {
         let connected_at = field(&json, "connected_at").and_then(|at| at.parse().ok()).expect("a time");
         let known = latest.entry(field(&json, "clientid").expect("an identifier")).or_default();
         *known = known.clone().max((connected_at, field(&json, "reason")));

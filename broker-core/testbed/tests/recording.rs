@@ -33,19 +33,11 @@ fn limited(overflow: Overflow) -> impl FnOnce(&mut Config) {
     }
 }
 
-/// Publishes readings with QoS 0 at `node`, and returns their arrival time.
+/// Publishes readings with QoS 0 at `node`, lets them reach the queues, and returns their arrival time.
 fn measure(bed: &mut Testbed, node: u32, numbers: Range<usize>) -> u64 {
-    let sensor = bed.connect_at(node, v3(clean("sensor")));
-    let time = bed.wall().as_millis();
-    bed.send_together(readings(numbers).iter().map(|it| (sensor, publish("lab/heat", it, QOS0, 0))));
-    bed.drop_connection(sensor);
+    let time = crate::annotations::measure(bed, node, numbers);
     bed.advance(WAIT);
     time
-}
-
-fn resume(bed: &mut Testbed, client_id: &str) -> Vec<Publish> {
-    let conn = bed.connect_at(1, durable(client_id));
-    bed.drain(conn)
 }
 
 fn notice(dropped: u64, from_ms: u64, to_ms: u64) -> String {
@@ -69,10 +61,10 @@ fn qos0_from_every_node_is_queued_for_the_recorder_alone() {
         // A restarted gateway must learn the filters again.
         bed.restart();
         measure(&mut bed, *shape.nodes().end(), count..count + 10);
-        let recorded = resume(&mut bed, "recorder");
+        let recorded = bed.resume_at(1, "recorder");
         assert_eq!(payloads(&recorded), readings(0..count + 10));
         assert!(recorded.iter().all(|it| it.qos == QOS1));
-        assert_eq!(resume(&mut bed, "pump"), []);
+        assert_eq!(bed.resume_at(1, "pump"), []);
         bed.check();
     }
 }
@@ -118,8 +110,8 @@ fn messages_expire_for_everybody_but_the_recorder() {
         bed.advance(WAIT);
         bed.restart();
         bed.advance(WAIT);
-        assert_eq!(payloads(&resume(&mut bed, "recorder")), readings(0..50));
-        assert_eq!(resume(&mut bed, "pump"), []);
+        assert_eq!(payloads(&bed.resume_at(1, "recorder")), readings(0..50));
+        assert_eq!(bed.resume_at(1, "pump"), []);
         bed.check();
     }
 }
@@ -136,11 +128,11 @@ fn a_full_queue_is_reported_once_behind_the_backlog() {
         // The notice needs no permission.
         let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") };
         bed.permissions = Permissions { rules: vec![rule], otherwise: false };
-        let recorded = resume(&mut bed, "recorder");
+        let recorded = bed.resume_at(1, "recorder");
         assert_eq!(payloads(&recorded), [readings(0..8), vec![notice(103, from_ms, to_ms)]].concat());
         assert_eq!(recorded[8].topic, GAP_TOPIC);
         bed.advance(WAIT);
-        assert_eq!(resume(&mut bed, "recorder"), []);
+        assert_eq!(bed.resume_at(1, "recorder"), []);
         bed.check();
     }
 }
@@ -150,7 +142,7 @@ fn dropping_the_oldest_messages_is_reported() {
     for shape in [SINGLE, THREE] {
         let mut bed = start(shape, limited(Overflow::DropOldest));
         measure(&mut bed, 1, 0..30);
-        let recorded = payloads(&resume(&mut bed, "recorder"));
+        let recorded = payloads(&bed.resume_at(1, "recorder"));
         assert_eq!(recorded[..8], readings(22..30));
         assert!(matches!(&recorded[8..], [notice] if notice.starts_with(r#"{"dropped":22"#)), "{recorded:?}");
     }

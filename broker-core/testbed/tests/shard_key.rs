@@ -44,8 +44,7 @@ fn existing_cluster_keeps_its_key_and_a_restore_changes_it() {
     let mut new = founded(FoundingKey::DEFAULT);
     new.restore(&old.backup()).expect("restored");
     publish(&mut new, "after");
-    let logger = new.connect("logger", true);
-    let mut delivered = new.drain_payloads(logger);
+    let mut delivered = new.resume("logger");
     delivered[..numbers.len()].sort();
     assert_eq!(delivered, [&numbers[..], &numbers[..]].concat());
 }

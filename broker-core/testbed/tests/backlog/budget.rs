@@ -1,6 +1,6 @@
 //! The queues of a node share one disk budget and one memory budget.
 
-use super::{LIMIT, WAIT, logged, spread, with_logger};
+use super::{LIMIT, WAIT, spread, with_logger};
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
 
@@ -36,7 +36,7 @@ fn connected_client_that_acknowledges_nothing_is_full_across_shards() {
         assert_eq!(bed.drain(logger).len(), LIMIT, "{shape:?}");
         spread(&mut bed, sensor, 10);
         bed.drop_connection(logger);
-        assert_eq!(logged(&mut bed).len(), 10);
+        assert_eq!(bed.resume("logger").len(), 10);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Expired messages are removed from their queues without waiting until they are due for delivery.
 
-use super::{LIMIT, WAIT, files, logged, publish_readings, readings, with_logger};
+use super::{LIMIT, WAIT, files, publish_readings, readings, with_logger};
 use broker_core::event::DropReason;
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
@@ -27,7 +27,7 @@ fn expired_messages_count_against_no_limit() {
         publish_readings(&mut bed, sensor, 2..LIMIT);
         bed.check();
         assert!(has_dropped(&bed, DropReason::Expired) && !has_dropped(&bed, DropReason::QueueFull));
-        assert_eq!(logged(&mut bed), readings(0..LIMIT));
+        assert_eq!(bed.resume("logger"), readings(0..LIMIT));
     }
 }
 
@@ -45,7 +45,7 @@ fn expired_messages_free_their_files_after_a_restart() {
         bed.advance(5 * WAIT);
         bed.check();
         assert_eq!(files(&mut bed, 1).len(), 1, "compaction leaves one segment file");
-        assert_eq!(logged(&mut bed), readings(0..3));
+        assert_eq!(bed.resume("logger"), readings(0..3));
     }
 }
 
@@ -76,8 +76,6 @@ fn client_that_acknowledges_nothing_keeps_only_the_messages_that_may_have_been_s
         bed.drop_connection(logger);
         publish_readings(&mut bed, sensor, 0..1);
         bed.advance(WAIT);
-        let logger = bed.connect("logger", true);
-        let resent = bed.drain_payloads(logger);
-        assert_eq!(resent, ["short-lived", "short-lived", "reading 0000"]);
+        assert_eq!(bed.resume("logger"), ["short-lived", "short-lived", "reading 0000"]);
     }
 }

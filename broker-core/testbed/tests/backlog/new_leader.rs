@@ -1,7 +1,7 @@
 //! A new leader lacks a segment file, and needs a lagging replica for its quorum.
 
 use super::expiry::publish_expiring;
-use super::{WAIT, corrupt, damaged_files, files, logged, publish_readings, readings, with_logger};
+use super::{WAIT, corrupt, damaged_files, files, publish_readings, readings, with_logger};
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
 
@@ -96,5 +96,5 @@ fn assert_snapshot_waits_after(damage: fn(&mut Testbed, u32, &str)) {
     bed.start(3);
     bed.advance(3 * WAIT);
     (1..=3).for_each(|node| assert!(files(&mut bed, node) == intact, "node {node}"));
-    assert_eq!(logged(&mut bed), readings(0..200));
+    assert_eq!(bed.resume("logger"), readings(0..200));
 }

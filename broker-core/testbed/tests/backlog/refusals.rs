@@ -1,6 +1,6 @@
 //! By default, a publish is not acknowledged if all who want it must drop it.
 
-use super::{LIMIT, WAIT, logged, publish_readings, readings, with_logger, with_logger_at};
+use super::{LIMIT, WAIT, publish_readings, readings, with_logger, with_logger_at};
 use broker_core::FeatureLevel;
 use broker_core::internal::admin::{AdminCommand, AdminError};
 use broker_core::internal::backlog::Overflow;
@@ -39,7 +39,7 @@ fn the_only_subscriber_gets_every_acknowledged_message() {
         bed.set_free_space(AMPLE_SPACE);
         publish_readings(&mut bed, sensor, LIMIT..LIMIT + 1);
         bed.check();
-        assert_eq!(logged(&mut bed), readings(0..LIMIT + 1));
+        assert_eq!(bed.resume("logger"), readings(0..LIMIT + 1));
     }
 }
 
@@ -56,8 +56,7 @@ fn a_full_queue_misses_a_message_that_another_subscriber_takes() {
             let (mut bed, sensor) = with_full_logger(shape);
             let has_queue = !connect.clean_start && qos == QOS1;
             let taker = bed.connect_with(connect);
-            bed.send(taker, subscribe(filter, qos));
-            assert_eq!(bed.drain(taker), []);
+            bed.subscribe_expecting_nothing(taker, filter, qos);
             assert_eq!(bed.try_publish(sensor, message("lab/heat", "taken")), Some(ReasonCode::Success));
             assert_eq!(bed.drain_payloads(taker), ["taken"]);
 
@@ -155,7 +154,7 @@ fn a_durable_publisher_reconnects_before_a_later_message_can_overtake_a_refused_
         for payload in ["first", "second"] {
             bed.publish(sensor, message("lab/heat", payload));
         }
-        assert_eq!(logged(&mut bed)[LIMIT..], ["first", "second"]);
+        assert_eq!(bed.resume("logger")[LIMIT..], ["first", "second"]);
     }
 }
 
@@ -173,7 +172,7 @@ fn a_cluster_with_older_members_still_drops() {
     let (mut bed, sensor) = with_logger_at(FeatureLevel::new(6), THREE, Overflow::default());
     bed.set_free_space(LOW_SPACE);
     publish_readings(&mut bed, sensor, 0..LIMIT + 1);
-    assert_eq!(logged(&mut bed), readings(0..LIMIT));
+    assert_eq!(bed.resume("logger"), readings(0..LIMIT));
 }
 
 #[test]
@@ -190,7 +189,7 @@ fn a_retained_publish_beyond_the_limits_is_delivered_unless_it_is_refused() {
         bed.publish(old, retained("lab/a", "acknowledged"));
         bed.send(new, retain("lab/a", "QoS 0", QOS0, 0));
         assert_eq!(bed.drain_payloads(viewer), ["acknowledged", "QoS 0"]);
-        assert_eq!(logged(&mut bed), ["acknowledged"]);
+        assert_eq!(bed.resume("logger"), ["acknowledged"]);
 
         let late = bed.subscriber(clean("late"), "lab/#");
         assert_eq!(bed.drain(late), []);

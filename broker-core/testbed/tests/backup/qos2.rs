@@ -21,8 +21,7 @@ fn unreleased_publish(from: ClusterSize, to: ClusterSize) -> (Testbed, ConnId) {
     source.add_absent_subscriber("logger", "#");
     let sensor = source.connect("sensor", false);
     send_publish(&mut source, sensor, "a", "first", false);
-    let mut target = Testbed::new(to);
-    target.restore(&source.backup()).expect("restored");
+    let mut target = source.restored_on(to);
     target.restart();
     let sensor = target.connect("sensor", true);
     (target, sensor)
@@ -77,9 +76,7 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
         source.drop_connection(logger);
 
         // A second backup and restore, before the client reconnects, must keep the open QoS 2 exchanges too.
-        let (mut between, mut target) = (Testbed::new(to), Testbed::new(to));
-        between.restore(&source.backup()).expect("restored");
-        target.restore(&between.backup()).expect("restored");
+        let mut target = source.restored_on(to).restored_on(to);
         // The first connection fails before the client has answered.
         let logger = target.connect("logger", true);
         target.drop_connection(logger);

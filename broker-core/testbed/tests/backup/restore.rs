@@ -200,8 +200,7 @@ fn wills_follow_the_restored_messages_unless_their_client_returns_in_time() {
     assert_eq!(target.restore(&source.backup()).expect("restored").summary.counts.wills, 3);
     target.connect("back", true);
     target.advance(Duration::from_secs(40));
-    let monitor = target.connect("monitor", true);
-    let mut delivered = target.drain_payloads(monitor);
+    let mut delivered = target.resume("monitor");
     delivered[..3].sort();
     assert_eq!(delivered, ["back online", "clean online", "lost online", "clean offline", "lost offline"]);
 }
@@ -211,8 +210,7 @@ fn session_keeps_its_owner() {
     let as_user = |user: &str| Connect { user_name: Some(user.into()), ..durable("device") };
     let mut source = Testbed::new(SINGLE);
     source.connect_with(as_user("alice"));
-    let mut target = Testbed::new(THREE);
-    target.restore(&source.backup()).expect("restored");
+    let mut target = source.restored_on(THREE);
     assert_eq!(target.try_connect(as_user("bob")).reason, ReasonCode::NotAuthorized);
     assert!(target.try_connect(as_user("alice")).session_present);
     let deleted = target.execute(AdminCommand::DeleteSessionsOf { user: "alice".into() });
@@ -228,7 +226,6 @@ fn share_of_a_clean_member_goes_to_a_durable_member() {
     source.subscriber(clean("clean"), "$share/workers/jobs");
     let producer = source.connect("producer", false);
     ["1", "2", "3"].into_iter().for_each(|job| source.publish(producer, message("jobs", job)));
-    let mut target = Testbed::new(FIVE);
-    target.restore(&source.backup()).expect("restored");
+    let mut target = source.restored_on(FIVE);
     assert_eq!(target.payloads_of("durable"), ["1", "2", "3"]);
 }

@@ -1,6 +1,6 @@
 //! A remote broker that closes the connection on a message, or never acknowledges it.
 
-use super::{answer, config, connack, queued, rule, start};
+use super::{answer, config, connack, outgoing_only, queued, rule, start};
 use broker_core::codec::packet::Disconnect;
 use broker_core::internal::admin::{AdminCommand, AdminOutcome};
 use broker_core::internal::base::rng::Rng;
@@ -82,6 +82,15 @@ fn start_outgoing(shape: ClusterSize, protocol: BridgeProtocol) -> (Testbed, Con
     let backoff_max = Duration::from_secs(2);
     let config = BridgeConfig { protocol, incoming: Vec::new(), keep_alive_s: 10, backoff_max, ..config() };
     let (bed, client) = start(shape, config);
+    (bed, client, RemoteBroker::default())
+}
+
+fn start_limited(shape: ClusterSize, limit: fn(&mut Config)) -> (Testbed, ConnId, RemoteBroker) {
+    let mut bed = Testbed::with(shape, |node| {
+        limit(node);
+        node.bridges.push(outgoing_only());
+    });
+    let client = bed.connect("client", false);
     (bed, client, RemoteBroker::default())
 }
 
@@ -228,12 +237,9 @@ fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
 
 #[test]
 fn a_resend_into_a_full_queue_is_reported() {
-    let mut bed = Testbed::with(SINGLE, |node| {
+    let (mut bed, client, mut central) = start_limited(SINGLE, |node| {
         (node.limits.queue_messages_max, node.backlog.is_unlimited) = (1, false);
-        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
     });
-    let mut central = RemoteBroker::default();
-    let client = bed.connect("client", false);
     bed.publish(client, message("out/\n", "malformed"));
     central.serve(&mut bed, 3, |_| RemoteResponse::Ignore);
     bed.publish(client, message("out/a", "fills the queue"));
@@ -305,20 +311,13 @@ fn queued_messages_that_no_rule_maps_are_dead_lettered_and_hidden_from_clients()
     bed.send(client, publish("$dead-letter/central", "forged", QOS2, 1));
     assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if ack.reason == ReasonCode::NotAuthorized));
 
-    let file = bed.backup();
-    let mut restored = Testbed::new(SINGLE);
-    restored.restore(&file).expect("the backup is valid");
+    let restored = bed.restored_on(SINGLE);
     assert_eq!(restored.dead_letters("central"), bed.dead_letters("central"));
 }
 
 /// Starts nodes whose limit on retained messages leaves no space for a dead letter.
 fn start_without_space(shape: ClusterSize) -> (Testbed, ConnId, RemoteBroker) {
-    let mut bed = Testbed::with(shape, |node| {
-        node.limits.retained_bytes_max = 10;
-        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-    });
-    let client = bed.connect("client", false);
-    (bed, client, RemoteBroker::default())
+    start_limited(shape, |node| node.limits.retained_bytes_max = 10)
 }
 
 #[test]
@@ -368,11 +367,7 @@ fn a_forbidden_backlog_waits_and_resumes_in_order_on_the_same_connection() {
 
 #[test]
 fn discarding_dead_letters_makes_space_for_a_waiting_message() {
-    let mut bed = Testbed::with(SINGLE, |node| {
-        node.limits.retained_messages_max = 1;
-        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-    });
-    let (client, mut central) = (bed.connect("client", false), RemoteBroker::default());
+    let (mut bed, client, mut central) = start_limited(SINGLE, |node| node.limits.retained_messages_max = 1);
     ["bad 1", "bad 2", "good"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
     central.serve(&mut bed, 5, refuses_bad(RemoteResponse::Forbid));
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 1".to_owned()], 1));

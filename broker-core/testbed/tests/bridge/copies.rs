@@ -82,8 +82,7 @@ fn start_mosquitto(bed: &mut Testbed) -> FakeMosquitto {
 fn outcome(bed: &mut Testbed) -> (String, Vec<String>) {
     let reader = bed.connect_with(clean("reader"));
     bed.send(reader, subscribe(STATE, QOS1));
-    let (stored, listener) = (bed.drain_payloads(reader).concat(), bed.connect("listener", true));
-    (stored, bed.drain_payloads(listener))
+    (bed.drain_payloads(reader).concat(), bed.resume("listener"))
 }
 
 #[track_caller]
@@ -324,11 +323,6 @@ fn add_absent_recorder(bed: &mut Testbed) {
     bed.drop_connection(recorder);
 }
 
-fn recorded(bed: &mut Testbed) -> Vec<String> {
-    let recorder = bed.connect("recorder", true);
-    bed.drain_payloads(recorder)
-}
-
 #[test]
 fn a_connecting_bridge_adds_no_copy_to_a_recording() {
     for (shape, is_v5) in [(SINGLE, false), (THREE, true)] {
@@ -343,7 +337,7 @@ fn a_connecting_bridge_adds_no_copy_to_a_recording() {
         let bridge = connect_edge(&mut bed, is_v5, &["22"]);
         bed.advance(Duration::from_secs(5));
         bed.send(bridge, retain(STATE, "22", QOS1, 9));
-        assert_eq!(recorded(&mut bed), ["20", "21", "22", "22"], "only a later repetition is a reading");
+        assert_eq!(bed.resume("recorder"), ["20", "21", "22", "22"], "only a later repetition is a reading");
     }
 }
 
@@ -372,6 +366,6 @@ fn a_fetch_adds_no_copy_to_a_recording_and_keeps_repeated_readings() {
         for (id, value) in (1..).zip(backlog.iter().chain([copy])) {
             bed.remote_send(remote, &retain(STATE, value, QOS1, id));
         }
-        assert_eq!(recorded(&mut bed), [&["20"], backlog].concat());
+        assert_eq!(bed.resume("recorder"), [&["20"], backlog].concat());
     }
 }

@@ -1,6 +1,6 @@
 //! The retained messages of both brokers after an outage.
 
-use super::{answer, config, connack, publishes, queued, rule, start, suback};
+use super::{answer, config, connack, outgoing_only, publishes, queued, rule, start, suback};
 use broker_core::codec::packet::RetainHandling;
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::bridge::{BridgeConfig, BridgeProtocol, Rule};
@@ -39,7 +39,7 @@ fn the_latest_update_arrives_last_whatever_its_qos() {
             ([("old", QOS0), ("new", QOS1)], &["old", "new"]),
             ([("old", QOS0), ("", QOS1)], &["old", ""]),
         ] {
-            let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+            let (mut bed, client) = start(shape, outgoing_only());
             for (text, qos) in updates {
                 bed.publish_with(client, retained("out/a", text), qos);
             }
@@ -80,7 +80,7 @@ fn a_first_subscription_precedes_the_messages_that_it_would_echo() {
 #[test]
 fn a_broker_that_lost_its_session_gets_the_retained_messages_again() {
     for shape in [SINGLE, THREE] {
-        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        let (mut bed, client) = start(shape, outgoing_only());
         bed.publish(client, retained("out/a", "state"));
         for (is_present, copies) in [(false, 1), (true, 0), (false, 1), (true, 0)] {
             let remote = bed.accept(connack(is_present));
@@ -120,7 +120,7 @@ fn a_close_in_mqtt_3_names_the_unacknowledged_topic() {
 
 #[test]
 fn a_correction_omits_a_forged_arrival_time() {
-    let (mut bed, client) = start(SINGLE, BridgeConfig { incoming: Vec::new(), ..config() });
+    let (mut bed, client) = start(SINGLE, outgoing_only());
     bed.node_mut(1).annotate_messages(MessageOptions::default());
     bed.publish(client, retained("out/a", "old"));
     let mut forged = retained("out/a", "new");
@@ -158,7 +158,7 @@ fn updates_that_expire_during_an_outage_delete_a_value_with_a_longer_lifetime() 
             (Some(20), QOS1, "new", &[]),
             (Some(20), QOS0, "new", &[]),
         ] {
-            let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+            let (mut bed, client) = start(shape, outgoing_only());
             begin_outage(&mut bed, client, old_expiry_s);
             for update in [first, "newer"].map(|text| retained_for(text, 20)) {
                 bed.publish_with(client, update, qos);
@@ -175,7 +175,7 @@ fn updates_that_expire_during_an_outage_delete_a_value_with_a_longer_lifetime() 
 #[test]
 fn the_deletion_for_an_expired_update_survives_a_restart() {
     for shape in [SINGLE, THREE] {
-        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        let (mut bed, client) = start(shape, outgoing_only());
         begin_outage(&mut bed, client, None);
         bed.publish(client, retained_for("new", 20));
         bed.restart();
@@ -188,7 +188,7 @@ fn the_deletion_for_an_expired_update_survives_a_restart() {
 #[test]
 fn an_update_that_outlasts_the_outage_keeps_its_own_expiry() {
     for shape in [SINGLE, THREE] {
-        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        let (mut bed, client) = start(shape, outgoing_only());
         begin_outage(&mut bed, client, None);
         bed.publish(client, retained_for("new", 600));
         bed.advance(Duration::from_secs(30));
@@ -201,10 +201,7 @@ fn an_update_that_outlasts_the_outage_keeps_its_own_expiry() {
 
 #[test]
 fn an_expired_update_is_dropped_without_retained_messages() {
-    let mut bed = Testbed::with(SINGLE, |node| {
-        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-    });
-    let client = bed.connect("client", false);
+    let (mut bed, client) = start(SINGLE, outgoing_only());
     begin_outage(&mut bed, client, None);
     bed.publish(client, retained_for("new", 20));
     bed.advance(Duration::from_secs(30));

@@ -143,8 +143,7 @@ fn assert_recovers_without_node_2(bed: &mut Testbed) {
     bed.advance(ELECTIONS);
     let problems = (1..=3).flat_map(|node| bed.health(node).problems);
     assert_eq!(problems.map(|problem| problem.node.0).collect::<BTreeSet<_>>(), [2].into());
-    let logger = bed.connect_at(3, durable("logger"));
-    assert_eq!(bed.drain_payloads(logger), ["21.5"]);
+    assert_eq!(payloads(&bed.resume_at(3, "logger")), ["21.5"]);
 }
 
 #[test]
@@ -181,8 +180,7 @@ fn the_latest_data_is_admitted_after_a_copy_was_refused() {
     *bed.log(2) = latest;
     bed.start(2);
     bed.advance(ELECTIONS);
-    let logger = bed.connect_at(3, durable("logger"));
-    assert_eq!(bed.drain_payloads(logger), ["21.5"]);
+    assert_eq!(payloads(&bed.resume_at(3, "logger")), ["21.5"]);
 }
 
 #[test]
