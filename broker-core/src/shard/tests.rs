@@ -374,16 +374,18 @@ fn unreported_gap_keeps_its_encoding() {
     check_golden_nested("UnreportedGap", &[("state", UnreportedGap { gap, position: QueuePos(7) })]);
 }
 
+/// The refusal of an attach to the session of another `user`.
+fn owned_by(user: &'static str) -> ApplyResult {
+    ApplyResult::NotOwner { owner: SessionOwner::User(user.into()) }
+}
+
 #[test]
 fn session_rejects_other_users() {
     let mut state = ShardState::standalone();
     let ApplyResult::Attached { session, present: false, .. } = apply(&mut state, attach_as("alice")) else {
         panic!("the first attach must succeed")
     };
-    assert_eq!(
-        apply(&mut state, attach_as("bob")),
-        ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) }
-    );
+    assert_eq!(apply(&mut state, attach_as("bob")), owned_by("alice"));
     // A connect request without a user, from a gateway that has not yet enabled session ownership,
     // must be retried.
     assert_eq!(
@@ -401,23 +403,18 @@ fn unowned_session_goes_to_first_user_to_resume_it() {
     let mut state = ShardState::standalone();
     apply(&mut state, Op::Attach(Box::new(attach_op())));
     assert!(matches!(apply(&mut state, attach_as("bob")), ApplyResult::Attached { present: true, .. }));
-    assert_eq!(
-        apply(&mut state, attach_as("alice")),
-        ApplyResult::NotOwner { owner: SessionOwner::User("bob".into()) }
-    );
+    assert_eq!(apply(&mut state, attach_as("alice")), owned_by("bob"));
 }
 
 #[test]
 fn connected_user_keeps_session_when_ownership_is_introduced() {
     let mut state = ShardState::standalone();
     let session = attached(&apply(&mut state, Op::Attach(Box::new(attach_op()))));
-    for (user, before) in [("alice", ApplyResult::Applied), ("bob", ApplyResult::Applied)] {
-        assert_eq!(apply(&mut state, Op::Own { session, user: SessionOwner::User(user.into()) }), before);
+    for user in ["alice", "bob"] {
+        let own = Op::Own { session, user: SessionOwner::User(user.into()) };
+        assert_eq!(apply(&mut state, own), ApplyResult::Applied);
     }
-    assert_eq!(
-        apply(&mut state, attach_as("bob")),
-        ApplyResult::NotOwner { owner: SessionOwner::User("alice".into()) }
-    );
+    assert_eq!(apply(&mut state, attach_as("bob")), owned_by("alice"));
     assert!(matches!(apply(&mut state, attach_as("alice")), ApplyResult::Attached { present: true, .. }));
     assert_eq!(
         apply(&mut state, Op::Own { session, user: SessionOwner::Anonymous }),

@@ -10,7 +10,7 @@ const SLOW: Duration = Duration::from_millis(1_200);
 /// A cluster with its preferred leaders, and the connection of a sensor. A viewer waits for the readings.
 fn with_sensor(shape: ClusterSize) -> (Testbed, ConnId) {
     let mut bed = Testbed::balanced(shape, |_| {});
-    let viewer = bed.subscriber(clean("viewer"), "lab/#");
+    bed.subscriber(clean("viewer"), "lab/#");
     bed.events.clear();
     let sensor = bed.connect("sensor", false);
     (bed, sensor)

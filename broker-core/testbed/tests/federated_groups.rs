@@ -14,12 +14,6 @@ fn federated(policy: RoutingPolicy, forward: ForwardPolicy) -> Testbed {
     Testbed::with(THREE, |config| config.federation = federation)
 }
 
-/// A `routes` federation whose nodes are not running yet.
-fn stopped() -> Testbed {
-    let federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
-    Testbed::stopped(Config { federation, ..Config::new(THREE) })
-}
-
 fn routes() -> Testbed {
     federated(RoutingPolicy::Routes, ForwardPolicy::Durable)
 }
@@ -117,9 +111,10 @@ fn connected_members_and_reachable_nodes_are_preferred() {
 #[test]
 fn resends_after_a_restart_reach_one_member() {
     for (snapshot_log_bytes, delayed) in [(1, (1, 2)), (1 << 20, (1, 2)), (1, (2, 1)), (1 << 20, (2, 1))] {
-        let bed = &mut stopped();
-        bed.config.snapshot_log_bytes = snapshot_log_bytes;
-        bed.restart();
+        let bed = &mut Testbed::with(THREE, |config| {
+            config.federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
+            config.snapshot_log_bytes = snapshot_log_bytes;
+        });
         let (_, publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
         bed.network.delayed = Some(delayed);
         publish(bed, publisher, 30, QOS2, false);
@@ -226,8 +221,7 @@ fn without_features(frame: Bytes) -> Bytes {
 
 #[test]
 fn an_older_peer_is_refused_and_its_messages_wait_for_its_upgrade() {
-    let bed = &mut stopped();
-    bed.restart();
+    let bed = &mut routes();
     member(bed, 2);
     bed.advance(Duration::from_secs(5));
     bed.network.rewrite = Some(without_features);

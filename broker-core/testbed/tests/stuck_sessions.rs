@@ -16,7 +16,7 @@ fn with_backlog(shape: ClusterSize, filter: &str, qos: QoS) -> Testbed {
     for number in 0..=READINGS {
         let text = if number == 3 { POISON.to_owned() } else { format!("{number:0100}") };
         let reading = message(&format!("room-{number}/heat"), &text);
-        if qos == QOS2 { bed.publish_qos2(sensor, reading) } else { bed.publish(sensor, reading) }
+        bed.publish_with(sensor, reading, qos);
     }
     bed
 }

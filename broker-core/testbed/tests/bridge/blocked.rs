@@ -339,13 +339,10 @@ fn without_space_for_dead_letters_the_messages_wait() {
 
 #[test]
 fn a_forbidden_backlog_waits_and_resumes_in_order_on_the_same_connection() {
-    for (shape, count, is_qos2) in [(SINGLE, 3, false), (SINGLE, 150, true), (THREE, 150, false)] {
+    for (shape, count, qos) in [(SINGLE, 3, QOS1), (SINGLE, 150, QOS2), (THREE, 150, QOS1)] {
         let (mut bed, client, mut central) = start_without_space(shape);
         let texts: Vec<String> = (0..=count).map(|number| number.to_string()).collect();
-        let publish = |bed: &mut Testbed, text: &String| match is_qos2 {
-            true => bed.publish_qos2(client, message("out/a", text)),
-            false => bed.publish(client, message("out/a", text)),
-        };
+        let publish = |bed: &mut Testbed, text: &str| bed.publish_with(client, message("out/a", text), qos);
         texts[..count].iter().for_each(|text| publish(&mut bed, text));
         central.serve(&mut bed, 3, |_| RemoteResponse::Forbid);
         for _ in 0..8 {

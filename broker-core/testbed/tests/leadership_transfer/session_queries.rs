@@ -105,7 +105,7 @@ fn a_connect_that_waited_in_the_queue_of_a_paused_node_spares_the_later_connecti
         let later = bed.connect_at(second, clean("meter"));
         bed.advance(Duration::from_secs(1));
         // The client opened this socket before the other one, and has closed it since.
-        let earlier = bed.open(first, clean("meter").version);
+        let earlier = bed.open(first, Version::V5);
         bed.write(earlier, &[Packet::Connect(Box::new(clean("meter")))]);
         if has_reading {
             bed.write(earlier, &[publish("a", "reading", QOS0, 0)]);
