@@ -52,7 +52,7 @@ fn play(script: &ScenarioFamily, options: &ProcessOptions) {
     let trial = trial::judge(script, &scenario, &real);
     assert!(trial.crash.is_none() && trial.broken.is_empty(), "{trial:#?}");
     assert!(reports_leaders(&real.history), "{}: the nodes' logs could not be parsed", script.name);
-    let simulated = Engine::Des.perform(&script.scenario(SEED), false);
+    let simulated = trial::perform(&script.scenario(SEED));
     if let Some((here, there)) = difference(&promised(&real.history), &promised(&simulated.history)) {
         panic!(
             "{}: the histories differ; on real nodes:\n  {here}\nin the simulator:\n  {there}",

@@ -104,8 +104,8 @@ impl Engine {
     /// the events of the trace.
     ///
     /// # Panics
-    /// If the engine is not in this build, or has no `quorate` beside this program to run.
-    pub fn perform(self, scenario: &Scenario, events: bool) -> RunOutcome {
+    /// If the engine is not in this build, or is `Process`, which needs the options of `process::perform`.
+    pub(crate) fn perform(self, scenario: &Scenario, events: bool) -> RunOutcome {
         match self {
             Engine::Des => sim::run(scenario, &CoreFactory, RunOptions { events, ..RunOptions::default() }),
             #[cfg(not(madsim))]
@@ -113,17 +113,12 @@ impl Engine {
                 panics::install_hook();
                 turmoil::run(scenario, events)
             }
-            #[cfg(not(madsim))]
-            Engine::Process => {
-                let options = process::ProcessOptions::find(None, process::AbortConditions::Nothing);
-                process::perform(scenario, events, &options.unwrap_or_else(|message| panic!("{message}")))
-            }
             #[cfg(madsim)]
             Engine::Madsim => {
                 panics::install_hook();
                 madsim::run(scenario, events)
             }
-            other => panic!("this build does not contain {}", other.name()),
+            other => panic!("cannot run {} in this process", other.name()),
         }
     }
 }
