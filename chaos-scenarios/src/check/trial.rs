@@ -316,14 +316,8 @@ fn general(sentence: &str) -> String {
 
 /// The violation for an invariant that the family requires, but that the history leaves undecided.
 fn unjudged(model: &Model<'_>, why: &str) -> Violation {
-    Violation {
-        what: format!("the scenario family requires a verdict, but the history is inconclusive: {why}"),
-        client: None,
-        conn: None,
-        at: model.faults.last_at,
-        message: None,
-        causes: Vec::new(),
-    }
+    let what = format!("the scenario family requires a verdict, but the history is inconclusive: {why}");
+    Violation::new(model.faults.last_at, what)
 }
 
 #[cfg(test)]

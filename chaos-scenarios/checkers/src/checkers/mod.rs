@@ -310,6 +310,11 @@ pub fn applies(model: &Model<'_>, number: u8) -> bool {
 }
 
 impl Violation {
+    /// Creates a violation that names no client, message or history record.
+    pub fn new(at: Instant, what: String) -> Self {
+        Violation { what, client: None, conn: None, at, message: None, causes: Vec::new() }
+    }
+
     /// The violation's text, without the appended context and cause.
     pub fn statement(&self) -> &str {
         let end = [CONTEXT_SEPARATOR, CAUSE_SEPARATOR].into_iter().filter_map(|it| self.what.find(it)).min();

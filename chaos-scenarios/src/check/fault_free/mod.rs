@@ -128,14 +128,7 @@ impl FaultFreeCheck {
     /// Turns the passing `trial` of a campaign into a failure of this check with `seed`.
     pub(crate) fn failure(self, seed: u64, what: String, trial: TrialResult) -> TrialResult {
         let (_, number, name) = self.kind.names();
-        let violation = Violation {
-            what,
-            client: None,
-            conn: None,
-            at: Instant::ZERO,
-            message: None,
-            causes: Vec::new(),
-        };
+        let violation = Violation::new(Instant::ZERO, what);
         let broken = vec![ViolatedInvariant { number, name, violation }];
         TrialResult { family: self.to_string().leak(), seed, broken, ..trial }
     }

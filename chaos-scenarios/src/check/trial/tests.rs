@@ -18,14 +18,7 @@ fn trial(violated: &[(u8, &str, usize)]) -> TrialResult {
     let broken = violated.iter().map(|&(number, what, proof)| ViolatedInvariant {
         number,
         name: "",
-        violation: Violation {
-            what: what.to_owned(),
-            client: None,
-            conn: None,
-            at: Instant::ZERO,
-            message: None,
-            causes: vec![proof],
-        },
+        violation: Violation::new(Instant::ZERO, what.to_owned()).after([proof]),
     });
     let family = families::find("swarm").expect("the family exists");
     TrialResult { broken: broken.collect(), crash: None, ..TrialResult::broken_off(family, 0, String::new()) }

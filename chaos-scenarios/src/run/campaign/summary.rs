@@ -172,14 +172,7 @@ mod tests {
     fn the_last_line_names_the_first_failure() {
         let mut summary = Summary { seeds: 7, ..Summary::default() };
         assert_eq!(summary.line_until_failure(), "7 seeds, 0 violations, 0 liveness failures, 0 crashes");
-        let violation = Violation {
-            what: "it did not come".to_owned(),
-            client: None,
-            conn: None,
-            at: Default::default(),
-            message: None,
-            causes: Vec::new(),
-        };
+        let violation = Violation::new(Default::default(), "it did not come".to_owned());
         let broken = |number, name| ViolatedInvariant { number, name, violation: violation.clone() };
         let family = families::find("cluster-swarm").expect("the family exists");
         summary.add(TrialResult {

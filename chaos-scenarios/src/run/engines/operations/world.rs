@@ -193,9 +193,8 @@ impl OperationsRun {
         if holds || self.is_over.replace(true) {
             return;
         }
-        let (what, at) =
-            (format!("expected that {}, but {observed}", case.statement()), Instant::from_millis(self.now()));
-        let violation = Violation { what, client: None, conn: None, at, message: None, causes: Vec::new() };
+        let what = format!("expected that {}, but {observed}", case.statement());
+        let violation = Violation::new(Instant::from_millis(self.now()), what);
         let (number, name) = case.invariant();
         self.log.borrow_mut().violation = Some(ViolatedInvariant { number, name, violation });
     }
