@@ -3,7 +3,7 @@
 use crate::cli::print::{note, print};
 use crate::cli::{INTERRUPTED, USAGE_ERROR, VIOLATED, interrupt, progress};
 use clap::{ArgGroup, Args, value_parser};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use quorate_fault_proxy::{
     BrokerTls, ClientTest, ClientTestOptions, ClientTestVerdict, Payload, ProxyTls, TestObserver, TestSetup,
     Timeouts,
@@ -198,8 +198,7 @@ struct TerminalProgress {
 
 impl TerminalProgress {
     fn new() -> Self {
-        let style = ProgressStyle::with_template("{wide_msg}").expect("the template is well formed");
-        TerminalProgress { status: progress::bar(0).with_style(style), updates: AtomicU64::new(1) }
+        TerminalProgress { status: progress::styled_bar(0, "{wide_msg}"), updates: AtomicU64::new(1) }
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) use output::{OutputOptions, SweepOutputArgs};
 use super::args::JobsArg;
 use super::parsers::{MaybeDefault, MaybeDefaultParser, one_of, parse_shard};
 use super::print::{print, store};
+use super::progress::{runs_bar, styled_bar};
 use crate::study::compare::{
     self, ComparedArchitecture, ComparisonRow, ComparisonScope, EstimatedRow, Table,
 };
@@ -18,7 +19,6 @@ use crate::study::docs_report::{self, StudyStep};
 use crate::study::experiment::{CpuCosts, calibrated_costs, read_costs};
 use crate::study::sweep::SweepResults;
 use clap::{ArgGroup, Args, value_parser};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_common::text_file;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -185,10 +185,7 @@ pub(crate) fn study(args: &StudyArgs) -> Result<u8, String> {
     let is_wanted =
         |part: &&StudyStep| args.only.is_empty() || args.only.iter().any(|name| name == part.name);
     for part in StudyStep::ALL.iter().filter(is_wanted) {
-        let (bar, started) = (progress(0), std::time::Instant::now());
-        bar.set_style(
-            ProgressStyle::with_template("{spinner} {msg}: {pos} runs").expect("the template is well formed"),
-        );
+        let (bar, started) = (styled_bar(0, "{spinner} {msg}: {pos} runs"), std::time::Instant::now());
         bar.set_message(part.name);
         let result = docs_report::run(part, Path::new("."), args.jobs.count()?, &mut || bar.inc(1));
         let runs = bar.position();
@@ -219,7 +216,7 @@ fn measure(args: &CompareArgs) -> Result<Vec<EstimatedRow<ComparisonRow>>, Strin
     let extent = if args.quick { ComparisonScope::Quick } else { ComparisonScope::Full };
     let settings = compare::settings(extent);
     let seeds = args.seeds.value;
-    let bar = progress(settings.len() as u64 * seeds);
+    let bar = runs_bar(settings.len() as u64 * seeds);
     let rows = compare::estimate(&settings, None, seeds, args.jobs.count()?, &mut || bar.inc(1));
     bar.finish_and_clear();
     rows
@@ -249,20 +246,13 @@ fn simulate(args: &CompareArgs) -> Result<ComparisonResults, String> {
         costs_us: Some(args.read_costs()?),
         jobs: args.jobs.count()?,
     };
-    let bar = progress(0);
+    let bar = runs_bar(0);
     let comparison = request.run(&mut |completed, steps| {
         bar.set_length(steps);
         bar.set_position(completed);
     });
     bar.finish_and_clear();
     comparison
-}
-
-fn progress(runs: u64) -> ProgressBar {
-    let target =
-        if super::is_interactive() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left");
-    ProgressBar::with_draw_target(Some(runs), target).with_style(style.expect("the template is well formed"))
 }
 
 /// The command line that produced the results, without its output options.

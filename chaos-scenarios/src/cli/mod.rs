@@ -36,7 +36,6 @@ use crate::check::trial::TrialOutcome;
 use crate::run::engines::Engine;
 use clap::FromArgMatches as _;
 use command::ChaosCommand;
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
@@ -132,8 +131,4 @@ fn status(ending: TrialOutcome) -> u8 {
         TrialOutcome::Liveness => LIVENESS,
         TrialOutcome::Crash => CRASHED,
     }
-}
-
-fn is_interactive() -> bool {
-    std::io::stderr().is_terminal()
 }

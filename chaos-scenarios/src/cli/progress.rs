@@ -9,7 +9,7 @@ use crate::check::trial::{TrialOutcome, TrialResult};
 use crate::explain::labels::label;
 use crate::run::engines::Engine;
 use crate::run::report::{FAILURES_SHOWN_MAX, failure};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -114,20 +114,25 @@ impl Progress {
     }
 }
 
-/// The bar for a campaign of `length` runs.
+/// A bar on standard error. It is hidden unless that is a terminal.
+pub(crate) fn styled_bar(length: u64, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the template is well formed");
+    ProgressBar::new(length).with_style(style)
+}
+
+/// The bar for a campaign of `length` seeds.
 pub(crate) fn bar(length: u64) -> ProgressBar {
-    let target =
-        if super::is_interactive() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {per_sec}, {eta} left\n{msg}");
-    let bar = ProgressBar::with_draw_target(Some(length), target);
-    bar.with_style(style.expect("the template is well formed"))
+    styled_bar(length, "{bar:40} {pos}/{len} seeds, {per_sec}, {eta} left\n{msg}")
+}
+
+/// The bar for a command that runs each seed several times.
+pub(crate) fn runs_bar(runs: u64) -> ProgressBar {
+    styled_bar(runs, "{bar:40} {pos}/{len} runs, {eta} left")
 }
 
 /// The bar for a campaign with a time limit.
 pub(crate) fn timed_bar(minutes: u64) -> ProgressBar {
-    let bar = bar(0);
-    let template = format!("{{elapsed}} of {minutes}m, {{pos}} runs\n{{msg}}");
-    bar.set_style(ProgressStyle::with_template(&template).expect("the template is well formed"));
+    let bar = styled_bar(0, &format!("{{elapsed}} of {minutes}m, {{pos}} runs\n{{msg}}"));
     bar.enable_steady_tick(Duration::from_secs(1));
     bar
 }

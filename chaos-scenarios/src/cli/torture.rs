@@ -5,6 +5,7 @@ mod attach;
 use super::args::family;
 use super::file;
 use super::print::{print, store};
+use super::progress::runs_bar;
 use crate::check::trial::TrialOutcome;
 use crate::generate::families::ScenarioFamily;
 use crate::run::engines::Engine;
@@ -12,7 +13,6 @@ use crate::run::engines::torture::attach::Cluster;
 use crate::run::engines::torture::report::{self, BrokerUnderTest, ReportedRun, plain_lines};
 use crate::run::engines::torture::{Recipe, torture as attempt, turn};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use sans_io_sim::search::in_order;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,11 +70,7 @@ pub(crate) fn torture(args: &TortureArgs) -> Result<u8, String> {
             [true, false].map(|faults| (family.unwrap_or_else(|| turn(&recipe, seed)), seed, faults))
         })
         .collect();
-    let bar = ProgressBar::new(runs.len() as u64);
-    bar.set_style(
-        ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left")
-            .expect("the template is well formed"),
-    );
+    let bar = runs_bar(runs.len() as u64);
     // An error stops all runs: it would occur in each of them, or a signal has interrupted the command.
     let has_error = AtomicBool::new(false);
     let perform = |&(family, seed, faults): &(&'static ScenarioFamily, u64, bool)| {

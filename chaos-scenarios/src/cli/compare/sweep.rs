@@ -5,6 +5,7 @@ use super::output::OutputOptions;
 #[cfg(not(madsim))]
 use super::real::RealNodeRunner;
 use crate::cli::print::note;
+use crate::cli::progress::runs_bar;
 use crate::cli::{INTERRUPTED, VERSION, interrupt};
 use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, ScenarioFileHash, hash_file};
 use crate::run::campaign::result_file::Provenance;
@@ -193,7 +194,7 @@ impl Sweep<'_> {
             };
             SweepRun::new((point, seed, source), metrics).with_traffic(traffic)
         };
-        let bar = super::progress(ids.len() as u64);
+        let bar = runs_bar(ids.len() as u64);
         bar.tick();
         let (mut reported, mut interval, mut saved) = (Instant::now(), INTERVAL_FIRST, Ok(()));
         let done = |run: &SweepRun| {
