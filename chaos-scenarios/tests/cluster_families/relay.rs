@@ -4,18 +4,16 @@
 //! The stand-in keeps every invariant, but does not survive the loss of its first node. That is enough to
 //! test the network and the families, and to test that the checkers report no false violations.
 
-use broker_core::auth::{AuthRequest, AuthResponse, Permissions};
 use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
-use broker_core::time::{Instant, WallTime};
-use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{Broker, ClientPrincipal, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind};
+use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, Input, Output, Setup, TimerKind};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sim::BrokerFactory;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// A DISCONNECT of MQTT 5.0 with 0x89, Server busy. The standard has no better reason code for a
 /// node that cannot serve.
@@ -151,56 +149,10 @@ impl Broker for CentralNode {
         }
     }
 
-    fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        self.broker.set_wall(now, wall);
-    }
-
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.broker.deadline()
-    }
-
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        self.broker.set_room(now, room);
-    }
-
-    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
-        self.broker.snapshot_given_up(now, upto);
-    }
-    fn prove_user(&mut self, conn: ConnId, user: &str) {
-        self.broker.prove_user(conn, user);
-    }
-
-    fn proven_user(&self, conn: ConnId) -> Option<&str> {
-        self.broker.proven_user(conn)
-    }
-
-    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
-        self.broker.take_auth_requests()
-    }
-
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthResponse) {
-        self.broker.answer_auth(now, conn, answer);
-    }
-
-    fn connected(&self) -> Vec<ClientPrincipal> {
-        self.broker.connected()
-    }
-
-    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
-        self.broker.set_permissions(conn, permissions);
-    }
-
-    fn set_rate_limits(&mut self, rates: RateLimits) {
-        self.broker.set_rate_limits(rates);
-    }
-
-    fn set_auth_methods(&mut self, methods: &[&'static str]) {
-        self.broker.set_auth_methods(methods);
-    }
-
-    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
-        self.broker.set_memory(now, memory);
-    }
+    sim::forward_broker!(
+        broker: set_wall, deadline, set_room, snapshot_given_up, prove_user, proven_user, take_auth_requests,
+        answer_auth, connected, set_permissions, set_rate_limits, set_auth_methods, set_memory
+    );
 }
 
 /// Any other node, which relays its clients to the first one.
