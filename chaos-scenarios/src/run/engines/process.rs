@@ -173,7 +173,7 @@ fn perform_with(
 struct RunComponents {
     processes: ProcessNodes,
     relays: LinkRelays,
-    operator: Rc<MembershipOperator>,
+    operator: MembershipOperator,
     /// The loopback network that holds all addresses of the run.
     net: Ipv4Addr,
     /// How clients connect, if everything is encrypted.
@@ -241,7 +241,7 @@ async fn set_up(
             relays.open(node, to, listener, setup::members_address(net, to));
         }
     }
-    let operator = Rc::new(MembershipOperator::new(options.quorate.clone(), founders));
+    let operator = MembershipOperator::spawn(options.quorate.clone(), founders);
     let processes = ProcessNodes::new(run_context.clone(), cluster, process_nodes, scenario);
     // Clients never listen, so the peer port is irrelevant.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
@@ -269,8 +269,6 @@ async fn drive(
         AbortConditions::Signals => Some(StopSignals::install()?),
         AbortConditions::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
     };
-    let operator_task = operator.clone();
-    spawn_local(async move { operator_task.run().await });
     let mut ticker = interval(TICK);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = std::time::Instant::now();
