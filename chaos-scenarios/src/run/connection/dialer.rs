@@ -2,8 +2,9 @@
 
 use super::Error;
 use broker_core::auth::Password;
-use broker_core::codec::Packet;
 use broker_core::codec::packet::Connect;
+use broker_core::codec::{Frame, Packet, PacketType, decode_connect, encode};
+use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use quorate_common::address::Address;
 use quorate_common::text_file;
@@ -53,6 +54,16 @@ impl Dialer {
     pub(in crate::run) fn with_login(&self, connect: Connect) -> Packet {
         let (user_name, password) = (self.user.clone(), self.password.clone());
         Packet::Connect(Box::new(Connect { user_name, password, ..connect }))
+    }
+
+    /// Replaces the credentials in an encoded packet of a simulated client, if it is a CONNECT. This happens
+    /// after the packet is recorded, so the password never enters a history.
+    pub(in crate::run) fn replace_login(&self, packet: Bytes) -> Bytes {
+        let frame = Frame::whole(&packet).ok().filter(|frame| frame.packet_type() == PacketType::Connect);
+        let Some(connect) = frame.and_then(|frame| decode_connect(frame).ok()) else { return packet };
+        let mut bytes = BytesMut::new();
+        encode(connect.version, &self.with_login(connect), &mut bytes);
+        bytes.freeze()
     }
 }
 

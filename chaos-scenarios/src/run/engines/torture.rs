@@ -18,6 +18,7 @@ use super::run_context::{RunContext, SharedRunContext};
 use crate::check::trial::TrialResult;
 use crate::explain::report::FailureReport;
 use crate::generate::families::{self, ScenarioFamily};
+use crate::run::connection::Dialer;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use features::OptionalFeature;
@@ -178,7 +179,8 @@ fn perform(
         run_context.measure(measurement.environment, EmulationSettings::default());
     }
     if recipe.missing_features().any(|feature| feature == OptionalFeature::AnyLogin) {
-        run_context.rewrite_packets(Box::new(features::anonymous));
+        let anonymous = Dialer::default();
+        run_context.rewrite_packets(Box::new(move |packet| anonymous.replace_login(packet)));
     }
     let folder = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     let ended = runtime.block_on(drive(&run_context, recipe, scenario, folder.path(), &begun));

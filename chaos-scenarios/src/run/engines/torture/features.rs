@@ -1,9 +1,6 @@
 //! MQTT features that a third-party broker's recipe can declare missing, and how scenarios avoid them.
 
 use broker_core::Durability;
-use broker_core::codec::Packet;
-use broker_core::codec::{Frame, PacketType, decode_connect, encode};
-use bytes::{Bytes, BytesMut};
 use sim::history::{QoS, Version};
 use sim::scenario::{Action, Scenario};
 
@@ -70,23 +67,13 @@ impl OptionalFeature {
                 }
             }
             OptionalFeature::Qos2 => limit_to_qos1(scenario),
-            // Logins are not part of a scenario; see `anonymous`.
+            // Logins are not part of a scenario. The engine removes them from the packets.
             OptionalFeature::AnyLogin => {}
             OptionalFeature::Persistence => {
                 scenario.topology.nodes.iter_mut().for_each(|node| node.durability = Durability::Async);
             }
         }
     }
-}
-
-/// Removes the login from an encoded packet, if it is a CONNECT.
-pub(super) fn anonymous(packet: Bytes) -> Bytes {
-    let frame = Frame::whole(&packet).ok().filter(|frame| frame.packet_type() == PacketType::Connect);
-    let Some(mut connect) = frame.and_then(|frame| decode_connect(frame).ok()) else { return packet };
-    (connect.user_name, connect.password) = (None, None);
-    let mut bytes = BytesMut::new();
-    encode(connect.version, &Packet::Connect(connect.into()), &mut bytes);
-    bytes.freeze()
 }
 
 fn limit_to_qos1(scenario: &mut Scenario) {

@@ -1,9 +1,7 @@
 //! How clients reach the nodes of a running cluster: addresses, TLS and the login.
 
 use crate::run::connection::Dialer;
-use broker_core::codec::{Frame, PacketType, decode_connect, encode};
 use broker_core::ids::NodeId;
-use bytes::{Bytes, BytesMut};
 use quorate_common::address::Address;
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -29,15 +27,5 @@ impl Endpoints {
             connected = connected.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         connected
-    }
-
-    /// Adds the login to an encoded packet of a simulated client, if it is a CONNECT. This happens after the
-    /// packet is recorded, so the password never enters a history.
-    pub(super) fn log_in(&self, packet: Bytes) -> Bytes {
-        let frame = Frame::whole(&packet).ok().filter(|frame| frame.packet_type() == PacketType::Connect);
-        let Some(connect) = frame.and_then(|frame| decode_connect(frame).ok()) else { return packet };
-        let mut bytes = BytesMut::new();
-        encode(connect.version, &self.dialer.with_login(connect), &mut bytes);
-        bytes.freeze()
     }
 }

@@ -109,7 +109,7 @@ fn run_clients(
         run_context.measure(measurement.environment, EmulationSettings::default());
     }
     let login = endpoints.clone();
-    run_context.rewrite_packets(Box::new(move |packet| login.log_in(packet)));
+    run_context.rewrite_packets(Box::new(move |packet| login.dialer.replace_login(packet)));
     let first_witness = scenario.clients.len() - scenario.topology.nodes.len();
     let is_over = runtime.block_on(async {
         for (client, index) in (0..).map(ClientIndex).zip(0..scenario.clients.len()) {
