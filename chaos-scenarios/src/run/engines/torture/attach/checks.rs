@@ -1,6 +1,6 @@
 //! The checks before the first run, and the cleanup after each run.
 
-use super::probe::{ANSWER_TIMEOUT, ProbeClient, ProbeFailure, ProbeFailureKind, retry};
+use super::probe::{ANSWER_TIMEOUT, ProbeClient, ProbeFailure, ProbeFailureKind};
 use super::recipe::Cluster;
 use crate::run::engines::torture::features::OptionalFeature;
 use crate::run::engines::torture::namespace::{self, Namespace};
@@ -10,6 +10,9 @@ use broker_core::internal::base::collect::CollectBTree as _;
 use sim::scenario::Scenario;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+
+/// The pause between two attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The optional MQTT features that the scenarios of a campaign use.
 #[derive(Clone, Copy, Debug, Default)]
@@ -178,7 +181,8 @@ impl ClusterChecks<'_> {
         )
     }
 
-    /// Like [`retry`], and names the node in the error.
+    /// Repeats `attempt` until it succeeds, `gives_up` accepts its failure, or `timeout` has passed. The error
+    /// names the node.
     fn at_node(
         self,
         node: NodeId,
@@ -186,8 +190,15 @@ impl ClusterChecks<'_> {
         gives_up: &dyn Fn(&ProbeFailure) -> bool,
         attempt: &mut dyn FnMut() -> Result<(), ProbeFailure>,
     ) -> Result<(), String> {
-        let address = self.cluster.endpoints.address(node);
-        retry(timeout, gives_up, attempt).map_err(|error| format!("node {} ({address}): {error}", node.0))
+        let deadline = Instant::now() + timeout;
+        while let Err(failure) = attempt() {
+            if gives_up(&failure) || Instant::now() >= deadline {
+                let address = self.cluster.endpoints.address(node);
+                return Err(format!("node {} ({address}): {}", node.0, failure.message));
+            }
+            std::thread::sleep(RETRY_DELAY);
+        }
+        Ok(())
     }
 
     fn newest_version(self) -> Version {

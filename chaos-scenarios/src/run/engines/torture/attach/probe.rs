@@ -7,14 +7,12 @@ use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::{NodeId, PacketId};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time;
 
 /// How long a node may take to answer one request.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause between two attempts.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 const PREFIX_ADVICE: &str = "set `topic_prefix` to a topic below which the user may publish and subscribe";
 
 /// A failed request.
@@ -83,22 +81,6 @@ impl ProbeFailure {
             }
         };
         ProbeFailure::new(kind, format!("{error}; {advice}"))
-    }
-}
-
-/// Repeats `attempt` until it succeeds, `gives_up` accepts its failure, or `timeout` has passed.
-pub(super) fn retry(
-    timeout: Duration,
-    gives_up: &dyn Fn(&ProbeFailure) -> bool,
-    attempt: &mut dyn FnMut() -> Result<(), ProbeFailure>,
-) -> Result<(), String> {
-    let deadline = Instant::now() + timeout;
-    loop {
-        match attempt() {
-            Ok(()) => return Ok(()),
-            Err(failure) if gives_up(&failure) || Instant::now() >= deadline => return Err(failure.message),
-            Err(_) => std::thread::sleep(RETRY_DELAY),
-        }
     }
 }
 
