@@ -9,8 +9,8 @@ use crate::check::trial;
 use crate::explain::report::{self, FailureReport};
 use crate::explain::violation_trace::ViolationTrace;
 use crate::generate::scenario_file::shell_argument;
-use crate::run::engines::operations;
-use crate::run::engines::{Engine, subprocess};
+use crate::run::engines::subprocess::{self, WITH_LINES};
+use crate::run::engines::{Engine, operations};
 use clap::Args;
 use sim::{RunOptions, RunOutcome, TraceEvent, TraceHash};
 
@@ -94,7 +94,8 @@ fn replay_operations(args: &ReplayArgs, seed: u64) -> Result<u8, String> {
     if args.inspect.is_requested() || args.timeline.is_some() || args.seeded.bug.is_some() {
         return Err(format!("{name} supports only --engine and --history; remove the other options"));
     }
-    let run = || subprocess::run(&super::program()?, engine, &operations::FAMILY, seed, true);
+    let run =
+        || subprocess::run(&super::program()?, engine, &operations::FAMILY, seed, &[WITH_LINES.as_ref()]);
     let (first, again) = (run()?, run()?);
     let (trial, lines) = (first.trial, first.lines.unwrap_or_default());
     if args.history {
@@ -144,7 +145,7 @@ fn run_twice(
         // Runs of real processes are not deterministic.
         return Ok((case, first, None));
     }
-    let again = subprocess::run(&super::program()?, engine, family, seed, true)?;
+    let again = subprocess::run(&super::program()?, engine, family, seed, &[WITH_LINES.as_ref()])?;
     Ok((case, first, Some((again.trial.trace, again.lines.unwrap_or_default()))))
 }
 

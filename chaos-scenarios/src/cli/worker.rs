@@ -57,7 +57,7 @@ pub(crate) fn run(args: &WorkerArgs) -> Result<u8, String> {
         true => operations::run(args.seed),
         false => RunReport::of(family, &scenario, args.runner.perform(&scenario, args.lines, true)?),
     };
-    let text = report.to_line().map_err(|error| error.to_string())?;
+    let text = serde_json::to_string(&report).map_err(|error| error.to_string())?;
     writeln!(std::io::stdout().lock(), "{text}").map_err(|error| error.to_string())?;
     Ok(0)
 }

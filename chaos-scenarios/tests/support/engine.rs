@@ -69,7 +69,8 @@ pub(crate) fn operations_hold(engine: Engine, count: u32) {
 pub(crate) fn runs_repeat(engine: Engine, count: usize) {
     for PlannedRun { family, seed, .. } in tasks(engine, count) {
         let account = || {
-            subprocess::run(program(), engine, family, seed, true).expect("the subprocess reports its run")
+            subprocess::run(program(), engine, family, seed, &[subprocess::WITH_LINES.as_ref()])
+                .expect("the subprocess reports its run")
         };
         let [one, other] = [account(), account()];
         let [first, second] =
@@ -86,7 +87,7 @@ pub(crate) fn runs_repeat(engine: Engine, count: usize) {
 pub(crate) fn agrees_with_the_simulator(engine: Engine) {
     let account = |engine, script: &ScenarioFamily| {
         let account =
-            subprocess::run(program(), engine, script, 1, false).expect("the subprocess reports its run");
+            subprocess::run(program(), engine, script, 1, &[]).expect("the subprocess reports its run");
         assert!(
             account.trial.broken.is_empty(),
             "{} under {}: {:#?}",

@@ -5,6 +5,7 @@ use super::conformance::promised;
 use crate::check::trial::{self, TrialResult};
 use crate::generate::families::ScenarioFamily;
 use crate::run::campaign::PlannedRun;
+use serde::{Deserialize, Serialize};
 use sim::RunOutcome;
 use sim::scenario::Scenario;
 use std::ffi::OsStr;
@@ -14,9 +15,12 @@ use std::process::{Command, Stdio};
 
 /// The `chaos` subcommand that executes one run and prints its [`RunReport`] for the parent process.
 pub(crate) const SUBCOMMAND: &str = "perform";
+/// The extra argument that requests [`RunReport::lines`].
+pub const WITH_LINES: &str = "--lines";
 
 /// The result of a run, as a subprocess reports it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct RunReport {
     /// The verdict on the run.
     pub trial: TrialResult,
@@ -35,21 +39,6 @@ impl RunReport {
             lines: outcome.events.map(|events| events.iter().map(ToString::to_string).collect()),
         }
     }
-
-    /// Serializes the report as one line of JSON.
-    ///
-    /// # Errors
-    /// If serialization fails, which no known report causes.
-    pub(crate) fn to_line(&self) -> serde_json::Result<String> {
-        serde_json::to_string(&(&self.trial, &self.promised, &self.lines))
-    }
-
-    fn parse(text: String) -> serde_json::Result<Self> {
-        // `TrialResult` holds `&'static str`s that borrow from the text, so the text is leaked. That costs a
-        // few hundred bytes a run.
-        let (trial, promised, lines) = serde_json::from_str(text.leak())?;
-        Ok(RunReport { trial, promised, lines })
-    }
 }
 
 /// Runs `family` with `seed` in a subprocess of `program`, which must be `chaos`.
@@ -57,21 +46,6 @@ impl RunReport {
 /// # Errors
 /// If the process cannot be started or exits abnormally, which is a bug in the engine.
 pub fn run(
-    program: &Path,
-    engine: Engine,
-    family: &ScenarioFamily,
-    seed: u64,
-    lines: bool,
-) -> Result<RunReport, String> {
-    let lines: &[&OsStr] = if lines { &["--lines".as_ref()] } else { &[] };
-    run_with(program, engine, family, seed, lines)
-}
-
-/// Like [`run`], with additional command-line arguments.
-///
-/// # Errors
-/// As for [`run`].
-pub(crate) fn run_with(
     program: &Path,
     engine: Engine,
     family: &ScenarioFamily,
@@ -92,12 +66,14 @@ pub(crate) fn run_with(
         return Err(failed(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr))));
     }
     let text = String::from_utf8(output.stdout).map_err(|error| failed(error.to_string()))?;
-    RunReport::parse(text).map_err(|error| failed(error.to_string()))
+    // `TrialResult` holds `&'static str`s that borrow from the text, so the text is leaked. That costs a few
+    // hundred bytes a run.
+    serde_json::from_str(text.leak()).map_err(|error| failed(error.to_string()))
 }
 
 /// Executes a run in a subprocess. A failed subprocess yields an aborted trial.
 pub fn trial(program: &Path, engine: Engine, task: &PlannedRun, extra_args: &[&OsStr]) -> TrialResult {
-    match run_with(program, engine, task.family, task.seed, extra_args) {
+    match run(program, engine, task.family, task.seed, extra_args) {
         Ok(report) => report.trial,
         Err(message) => TrialResult::broken_off(task.family, task.seed, message),
     }
