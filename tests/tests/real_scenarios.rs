@@ -3,8 +3,9 @@
 use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families::ScenarioFamily;
 use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference, promised};
+use chaos_scenarios::run::engines::conformance::{SCRIPTS, promised};
 use chaos_scenarios::run::engines::process::{self, AbortConditions, ProcessOptions};
+use chaos_scenarios::run::engines::subprocess::first_difference;
 use sim::history::{EventKind, History};
 use std::thread;
 use tests::installed::has_loopback_network;
@@ -53,11 +54,8 @@ fn play(script: &ScenarioFamily, options: &ProcessOptions) {
     assert!(trial.crash.is_none() && trial.broken.is_empty(), "{trial:#?}");
     assert!(reports_leaders(&real.history), "{}: the nodes' logs could not be parsed", script.name);
     let simulated = trial::perform(&script.scenario(SEED));
-    if let Some((here, there)) = difference(&promised(&real.history), &promised(&simulated.history)) {
-        panic!(
-            "{}: the histories differ; on real nodes:\n  {here}\nin the simulator:\n  {there}",
-            script.name
-        );
+    if let Some(difference) = first_difference(&promised(&real.history), &promised(&simulated.history)) {
+        panic!("{} on real nodes and in the simulator: {difference}", script.name);
     }
 }
 

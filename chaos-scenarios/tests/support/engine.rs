@@ -2,7 +2,7 @@
 
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
-use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
+use chaos_scenarios::run::engines::conformance::SCRIPTS;
 use chaos_scenarios::run::engines::operations::{self, InvariantCase};
 use chaos_scenarios::run::engines::{Engine, subprocess};
 use std::collections::BTreeMap;
@@ -99,8 +99,9 @@ pub(crate) fn agrees_with_the_simulator(engine: Engine) {
         account.promised
     };
     for script in &SCRIPTS {
-        if let Some((here, simulated)) = difference(&account(engine, script), &account(Engine::Des, script)) {
-            panic!("{}: {} says\n  {here}\nand the simulator\n  {simulated}", script.name, engine.name());
+        let (here, simulated) = (account(engine, script), account(Engine::Des, script));
+        if let Some(difference) = subprocess::first_difference(&here, &simulated) {
+            panic!("{} under {} and in the simulator: {difference}", script.name, engine.name());
         }
     }
 }

@@ -226,10 +226,3 @@ pub fn promised(history: &History) -> Vec<String> {
     lines.extend(sessions.iter().map(|(client, present)| format!("{client} resumed a session: {present}")));
     lines
 }
-
-/// The first pair of lines in which two results of [`promised`] differ.
-pub fn difference(one: &[String], other: &[String]) -> Option<(String, String)> {
-    let index = (0..one.len().max(other.len())).find(|index| one.get(*index) != other.get(*index))?;
-    let line = |lines: &[String]| lines.get(index).cloned().unwrap_or_else(|| "nothing".to_owned());
-    Some((line(one), line(other)))
-}
