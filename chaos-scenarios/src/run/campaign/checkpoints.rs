@@ -144,7 +144,6 @@ mod tests {
     use crate::check::trial;
     use crate::generate::families;
     use crate::run::campaign;
-    use std::collections::BTreeMap;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn tasks() -> Vec<PlannedRun> {
@@ -158,13 +157,7 @@ mod tests {
     /// Runs a campaign with three runs in each checkpoint. Returns the summary and the number of resumed
     /// runs.
     fn run(directory: &Path, keep_running: impl Fn() -> bool + Sync) -> io::Result<(Summary, usize)> {
-        let manifest = CampaignManifest {
-            build: "0".to_owned(),
-            broker_build: None,
-            options: BTreeMap::new(),
-            scenario_file: None,
-            sweep: Vec::new(),
-        };
+        let manifest = CampaignManifest { build: "0".to_owned(), ..CampaignManifest::default() };
         let checkpoints = CheckpointStore { directory, piece_runs: 3, manifest: &manifest };
         let perform = |task: &PlannedRun| trial::run(task.family, task.seed);
         let mut resumed = 0;

@@ -19,7 +19,7 @@ use xxhash_rust::xxh64::{Xxh64, xxh64};
 pub(crate) const SEEDED_BUG_KEY: &str = "mistake";
 
 /// The build and the parameters, which all parts of a campaign share.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CampaignManifest {
     /// The hash of the executable that made the runs.
     pub build: String,
@@ -52,13 +52,7 @@ impl CampaignManifest {
         // This link still leads to the running executable after a rebuild has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let build = hash_file(&if link.exists() { link } else { std::env::current_exe()? })?;
-        Ok(CampaignManifest {
-            build,
-            broker_build: None,
-            options: BTreeMap::new(),
-            scenario_file: None,
-            sweep: Vec::new(),
-        })
+        Ok(CampaignManifest { build, ..CampaignManifest::default() })
     }
 
     /// Describes how the executables differ from those of `other`, as `OURS and THEIRS`.

@@ -25,6 +25,7 @@ pub(super) trait HostControl {
 }
 
 /// Keeps the nodes of a scenario running, except where its faults bring them down.
+#[derive(Default)]
 pub(super) struct NodeSupervisor {
     sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
     links: BTreeMap<(NodeId, NodeId), LinkFaults>,
@@ -48,17 +49,7 @@ impl NodeSupervisor {
             specs.map(|spec| (spec.node, SimNode::new(scenario, spec))).collect_btree();
         let pairs = sim_nodes.keys().flat_map(|from| sim_nodes.keys().map(|to| (*from, *to)));
         let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, LinkFaults::default()));
-        NodeSupervisor {
-            links: links.collect(),
-            sim_nodes,
-            up: BTreeSet::new(),
-            refused: BTreeSet::new(),
-            paused: BTreeSet::new(),
-            stopped: BTreeSet::new(),
-            stopping: BTreeSet::new(),
-            restarts: BTreeMap::new(),
-            crash: None,
-        }
+        NodeSupervisor { links: links.collect(), sim_nodes, ..NodeSupervisor::default() }
     }
 
     /// All nodes.
