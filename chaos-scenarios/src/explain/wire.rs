@@ -1,24 +1,6 @@
 //! Splits the byte stream between a client and a node into MQTT packets.
 
-/// The names of control packets, by their type.
-const NAMES: [&str; 16] = [
-    "RESERVED",
-    "CONNECT",
-    "CONNACK",
-    "PUBLISH",
-    "PUBACK",
-    "PUBREC",
-    "PUBREL",
-    "PUBCOMP",
-    "SUBSCRIBE",
-    "SUBACK",
-    "UNSUBSCRIBE",
-    "UNSUBACK",
-    "PINGREQ",
-    "PINGRESP",
-    "DISCONNECT",
-    "AUTH",
-];
+use broker_core::codec::PacketType;
 
 /// Splits the bytes of one direction of a connection into MQTT packets.
 #[derive(Debug, Default)]
@@ -33,7 +15,8 @@ impl PacketSplitter {
         let mut names = Vec::new();
         let mut rest = &self.unfinished[..];
         while let Some(length) = length(rest).filter(|length| *length <= rest.len()) {
-            names.push(NAMES[usize::from(rest[0] >> 4)]);
+            let kind = PacketType::ALL.into_iter().find(|kind| *kind as u8 == rest[0] >> 4);
+            names.push(kind.map_or("RESERVED", PacketType::name));
             rest = &rest[length..];
         }
         self.unfinished = rest.to_vec();
