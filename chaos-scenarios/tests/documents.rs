@@ -99,7 +99,7 @@ fn the_page_of_invariants_lists_every_checker() {
 
 #[test]
 fn the_page_of_publishing_shows_an_exchange_as_it_is() {
-    hold("internals/publish.md", "diagram", &diagram::exchange(0));
+    hold("internals/publish.md", "diagram", &diagram::exchange());
 }
 
 #[test]

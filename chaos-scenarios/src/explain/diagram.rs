@@ -43,12 +43,12 @@ struct ObservedBroker {
 }
 
 /// A Mermaid diagram of one QoS 2 message from a client of node 1 to a client of node 3, in a cluster of
-/// three nodes. Tries seeds from `from` upwards, and draws the first run in which node 2 is the leader.
+/// three nodes. Draws the first seed in which node 2 is the leader.
 ///
 /// # Panics
 /// If node 2 leads in none of a hundred seeds, which is practically impossible.
-pub fn exchange(from: u64) -> String {
-    let found = (from..from + 100).find_map(|seed| {
+pub fn exchange() -> String {
+    let found = (0..100).find_map(|seed| {
         let seen = Rc::new(RefCell::new(DiagramState::default()));
         let shared = seen.clone();
         let open = move |options, setup: Setup, recovered: Recovered, now: Instant| {
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn nothing_is_acknowledged_before_two_disks_have_it() {
-        let text = exchange(0);
+        let text = exchange();
         let rows: Vec<&str> = text.lines().map(str::trim).collect();
         let position_of = |row: &str| {
             rows.iter().position(|line| *line == row).unwrap_or_else(|| panic!("{row} in\n{text}"))
