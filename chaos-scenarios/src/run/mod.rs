@@ -2,8 +2,7 @@
 
 pub mod campaign;
 #[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod connection;
+pub(crate) mod connection;
 #[cfg(not(madsim))]
 pub(crate) mod demo;
 pub mod engines;

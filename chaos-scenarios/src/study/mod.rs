@@ -10,6 +10,5 @@ pub mod failover;
 #[cfg(not(madsim))]
 pub(crate) mod real;
 #[cfg(not(madsim))]
-#[doc(hidden)]
-pub mod recording;
+pub(crate) mod recording;
 pub(crate) mod sweep;

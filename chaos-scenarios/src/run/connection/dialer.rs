@@ -26,7 +26,7 @@ const PEM_BYTES_MAX: u64 = 1 << 20;
 
 /// The settings for connections to a broker. The default is an anonymous connection without TLS.
 #[derive(Debug, Default)]
-pub struct Dialer {
+pub(crate) struct Dialer {
     /// The result of [`tls_config`].
     pub tls: Option<Arc<ClientConfig>>,
     /// The user name.
@@ -71,7 +71,7 @@ impl Dialer {
 ///
 /// # Errors
 /// If the file cannot be read, or the line is empty.
-pub fn read_password(path: &Path) -> Result<Password, String> {
+pub(crate) fn read_password(path: &Path) -> Result<Password, String> {
     let unusable =
         |why: &dyn std::fmt::Display| format!("cannot use the password file {}: {why}", path.display());
     let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| unusable(&error))?;
@@ -85,7 +85,10 @@ pub fn read_password(path: &Path) -> Result<Password, String> {
 ///
 /// # Errors
 /// If a file is unusable.
-pub fn tls_config(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Arc<ClientConfig>, String> {
+pub(crate) fn tls_config(
+    ca: Option<&Path>,
+    identity: Option<(&Path, &Path)>,
+) -> Result<Arc<ClientConfig>, String> {
     let connector = ca.map_or_else(trust::with_system_roots, trust::with_ca_file);
     let mut config = ClientConfig::clone(connector.map_err(|error| error.to_string())?.config());
     if let Some((certificate, key)) = identity {

@@ -1,11 +1,10 @@
-//! A small MQTT client connection, for `chaos record` and the checks of `chaos torture`. Only
-//! the `chaos` command uses this module; it is not a stable interface.
+//! A small MQTT client connection, for `chaos record` and the checks of `chaos torture`.
 //!
 //! A connection acknowledges the messages that it receives. Timeouts and pings are left to the caller.
 
 mod dialer;
 
-pub use dialer::{Dialer, read_password, tls_config};
+pub(crate) use dialer::{Dialer, read_password, tls_config};
 
 use broker_core::codec::packet::{Connect, SubscriptionOptions};
 use broker_core::codec::{Packet, ReasonCode, Version};
@@ -20,7 +19,7 @@ const KEEP_ALIVE_S: u16 = 60;
 
 /// The reason why a connection failed.
 #[derive(Debug)]
-pub enum Error {
+pub(crate) enum Error {
     /// The host name does not resolve, or the TCP connection could not be opened.
     Unreachable(io::Error),
     /// The broker closed the connection during the TLS handshake.
@@ -64,7 +63,7 @@ impl std::error::Error for Error {}
 
 /// A connection to a broker. Packets are queued, and written when [`BrokerConnection::receive`] has to wait.
 #[derive(Debug)]
-pub struct BrokerConnection {
+pub(crate) struct BrokerConnection {
     client: MqttClient<Box<dyn Stream>>,
 }
 
@@ -81,12 +80,12 @@ impl BrokerConnection {
     }
 
     /// The protocol version of the CONNECT.
-    pub fn version(&self) -> Version {
+    pub(crate) fn version(&self) -> Version {
         self.client.version()
     }
 
     /// Adds a packet to the next write.
-    pub fn queue(&mut self, packet: &Packet) {
+    pub(crate) fn queue(&mut self, packet: &Packet) {
         self.client.queue(packet);
     }
 
@@ -99,7 +98,7 @@ impl BrokerConnection {
     ///
     /// # Errors
     /// If the connection ends, or the broker violates the protocol.
-    pub async fn receive(&mut self) -> Result<Packet, Error> {
+    pub(crate) async fn receive(&mut self) -> Result<Packet, Error> {
         let malformed = |error| Error::Malformed(format!("{error}"));
         let packet = loop {
             if let Some(packet) = self.client.next_buffered().map_err(malformed)? {

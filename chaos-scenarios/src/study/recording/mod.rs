@@ -14,8 +14,8 @@ mod target;
 mod tests;
 mod traffic;
 
-pub use recorder::RecordingObserver;
-pub use target::RecordingTarget;
+pub(crate) use recorder::RecordingObserver;
+pub(crate) use target::RecordingTarget;
 
 use broker_core::TopicFilter;
 use model::TrafficModel;
@@ -23,7 +23,7 @@ use quorate_common::escape::plain;
 use std::time::Duration;
 
 /// The result of a recording.
-pub struct TrafficRecording {
+pub(crate) struct TrafficRecording {
     /// The text of the deployment file.
     pub toml: String,
     /// A table of the groups of topics, for the terminal.
@@ -34,7 +34,7 @@ pub struct TrafficRecording {
 ///
 /// # Errors
 /// If the first connection fails, or no message is published.
-pub fn record(
+pub(crate) fn record(
     target: &RecordingTarget,
     duration: Duration,
     observer: RecordingObserver,
@@ -56,7 +56,7 @@ pub fn record(
 ///
 /// # Errors
 /// If a filter is invalid or shared, or overlaps another.
-pub fn filters(texts: &[String]) -> Result<Vec<TopicFilter>, String> {
+pub(crate) fn filters(texts: &[String]) -> Result<Vec<TopicFilter>, String> {
     let mut filters: Vec<TopicFilter> = Vec::new();
     for text in texts {
         let shown = plain(text);

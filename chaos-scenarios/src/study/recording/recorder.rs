@@ -24,7 +24,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const LINE_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// Shows the progress of a recording, and can end it early.
-pub struct RecordingObserver {
+pub(crate) struct RecordingObserver {
     /// A bar with one step for each second. If it is hidden, `note` receives the progress.
     pub bar: ProgressBar,
     /// Whether the recording may continue.

@@ -7,7 +7,7 @@ use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use quorate_common::address::Address;
 
 /// The broker, the login and the subscriptions.
-pub struct RecordingTarget {
+pub(crate) struct RecordingTarget {
     /// The broker's address.
     pub address: Address,
     /// The TLS settings and the credentials.
