@@ -172,7 +172,7 @@ mod tests {
     fn reports(runner: &SeedRunner<'_>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
         let mut reports = Vec::new();
         runner.run(&CorpusListingTarget, seeds.start..=seeds.end - 1, |seed, report| {
-            reports.push((seed, report))
+            reports.push((seed, report));
         });
         reports
     }
