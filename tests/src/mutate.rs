@@ -1,10 +1,9 @@
 //! Mutates valid packets, mostly in the fields that a codec validates.
 
 use crate::packets;
-use crate::wire::varint;
-use broker_core::codec::{Version, encode};
+use crate::wire::{encoded, read_varint, varint};
+use broker_core::codec::Version;
 use broker_core::internal::base::rng::Rng;
-use bytes::BytesMut;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::ops::Range;
@@ -26,9 +25,7 @@ impl PacketParts {
     /// Splits a packet. `None` if `bytes` are not exactly one packet.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         let (&first, rest) = bytes.split_first()?;
-        let length_bytes = rest.iter().take(4).position(|byte| byte & 0x80 == 0)? + 1;
-        let length =
-            rest[..length_bytes].iter().rev().fold(0, |len, byte| len << 7 | usize::from(byte & 0x7F));
+        let (length, length_bytes) = read_varint(rest)?;
         let body = rest[length_bytes..].to_vec();
         (body.len() == length).then_some(PacketParts { first, body })
     }
@@ -54,9 +51,7 @@ pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<PacketParts> {
     let strategy = packets::packet(version);
     let valid = || {
         let packet = strategy.new_tree(&mut runner).expect("strategies reject nothing").current();
-        let mut out = BytesMut::new();
-        encode(version, &packet, &mut out);
-        PacketParts::of(&out).expect("a whole packet")
+        PacketParts::of(&encoded(version, &packet)).expect("a whole packet")
     };
     std::iter::repeat_with(valid).take(count).collect()
 }
@@ -141,9 +136,7 @@ fn property_list(parts: &PacketParts) -> Option<(Range<usize>, Range<usize>)> {
         14 | 15 => 1,
         _ => return None,
     };
-    let length = parts.body.get(start..)?;
-    let length_bytes = length.iter().take(4).position(|byte| byte & 0x80 == 0)? + 1;
-    let len = length[..length_bytes].iter().rev().fold(0, |len, byte| len << 7 | usize::from(byte & 0x7F));
+    let (len, length_bytes) = read_varint(parts.body.get(start..)?)?;
     let content = start + length_bytes..start + length_bytes + len;
     (content.end <= parts.body.len()).then_some((start..start + length_bytes, content))
 }

@@ -7,6 +7,16 @@
 //!
 //! A PUBLISH of version 5 with a subscription identifier is `30 [ 'a/b' [ 0b 01 ] =payload ]`.
 
+use broker_core::codec::{Packet, Version, encode};
+use bytes::{Bytes, BytesMut};
+
+/// The bytes of a valid `packet`.
+pub fn encoded(version: Version, packet: &Packet) -> Bytes {
+    let mut out = BytesMut::new();
+    encode(version, packet, &mut out);
+    out.freeze()
+}
+
 /// The bytes that `notation` stands for.
 ///
 /// # Panics
@@ -50,6 +60,12 @@ pub fn varint(mut value: usize, out: &mut Vec<u8>) {
         value >>= 7;
     }
     out.push(value as u8);
+}
+
+/// The value and the size of the variable byte integer at the start of `bytes`.
+pub(crate) fn read_varint(bytes: &[u8]) -> Option<(usize, usize)> {
+    let size = bytes.iter().take(4).position(|byte| byte & 0x80 == 0)? + 1;
+    Some((bytes[..size].iter().rev().fold(0, |value, byte| value << 7 | usize::from(byte & 0x7F)), size))
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 //! whole and byte by byte.
 
 use broker_core::codec::{
-    FILTERS_MAX, Framer, Packet, ReasonCode, USER_PROPERTIES_MAX, Version, check_from_client, decode, encode,
+    FILTERS_MAX, Framer, Packet, ReasonCode, USER_PROPERTIES_MAX, Version, check_from_client, decode,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tests::wire;
 
 /// The expected result of decoding.
@@ -561,9 +561,7 @@ fn check(rows: &[DecodeCase]) {
                 assert_eq!(found, *expected, "{version:?} {notation}, in chunks of {chunk}");
             }
             if let Ok(Some(packet)) = first_packet(version, &bytes, usize::MAX) {
-                let mut again = BytesMut::new();
-                encode(version, &packet, &mut again);
-                let read = first_packet(version, &again, usize::MAX);
+                let read = first_packet(version, &wire::encoded(version, &packet), usize::MAX);
                 assert_eq!(read, Ok(Some(packet)), "{version:?} {notation} after a round trip");
             }
         }

@@ -6,13 +6,14 @@
 
 use broker_core::codec::{
     DecodeError, Frame, Framer, Packet, Version, answer_version, check_from_client, decode, decode_connect,
-    encode, encoded_len, fit,
+    encoded_len, fit,
 };
 use broker_core::internal::base::rng::Rng;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tests::mutate::{PacketParts, corpus, mutant};
+use tests::wire::encoded;
 
 /// How many streams `cargo test` runs.
 const STREAMS: u64 = 40_000;
@@ -189,10 +190,9 @@ fn look_at(version: Version, frame: &Frame, rng: &mut Rng) -> Result<(), DecodeE
 }
 
 fn written(version: Version, packet: &Packet) -> Bytes {
-    let mut out = BytesMut::new();
-    encode(version, packet, &mut out);
-    assert_eq!(out.len(), encoded_len(version, packet));
-    out.freeze()
+    let bytes = encoded(version, packet);
+    assert_eq!(bytes.len(), encoded_len(version, packet));
+    bytes
 }
 
 fn check_fit(version: Version, mut packet: Packet, rng: &mut Rng) {

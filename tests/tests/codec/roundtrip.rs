@@ -3,16 +3,11 @@
 use broker_core::codec::{
     Frame, Framer, Packet, PublishHead, Version, decode, decode_connect, encode, encoded_len,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use proptest::prelude::{ProptestConfig, Strategy, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proptest::test_runner::RngSeed;
 use tests::packets::{packet, publish};
-
-fn written(version: Version, packet: &Packet) -> Bytes {
-    let mut out = BytesMut::new();
-    encode(version, packet, &mut out);
-    out.freeze()
-}
+use tests::wire::encoded;
 
 fn any_version() -> impl Strategy<Value = (Version, Packet)> {
     prop_oneof![
@@ -36,7 +31,7 @@ proptest! {
 
     #[test]
     fn a_packet_survives_a_round_trip((version, packet) in any_version()) {
-        let bytes = written(version, &packet);
+        let bytes = encoded(version, &packet);
         prop_assert_eq!(bytes.len(), encoded_len(version, &packet));
         let frame = Frame::whole(&bytes).expect("a whole frame");
         prop_assert_eq!(frame.packet_type(), packet.packet_type());
@@ -48,7 +43,7 @@ proptest! {
 
     #[test]
     fn a_truncated_packet_is_never_accepted((version, packet) in any_version(), at in 0..1_000_usize) {
-        let bytes = written(version, &packet);
+        let bytes = encoded(version, &packet);
         let cut = bytes.len() * at / 1_000;
         let part = bytes.slice(..cut);
         prop_assert!(Frame::whole(&part).is_err());
@@ -65,7 +60,7 @@ proptest! {
         let mut out = BytesMut::new();
         PublishHead::of(&publish).encode(Version::V5, &mut out);
         out.extend_from_slice(&publish.payload);
-        prop_assert_eq!(out.freeze(), written(Version::V5, &Packet::Publish(publish)));
+        prop_assert_eq!(out.freeze(), encoded(Version::V5, &Packet::Publish(publish)));
     }
 
     #[test]

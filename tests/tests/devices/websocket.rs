@@ -1,20 +1,14 @@
 //! WebSocket clients that send an `Origin`, or many packets in one message.
 
 use super::{dir_with_users, login, subscribe};
+use broker_core::codec::Version;
 use broker_core::codec::packet::{Connect, Packet, Publish};
-use broker_core::codec::{self, Version};
-use bytes::{Bytes, BytesMut};
 use std::net::{SocketAddr, TcpStream};
+use tests::wire::encoded;
 use tests::{Client, Workdir, dial, v5};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};
 
 const LISTENER: &str = "[websocket]\nlisten = ['127.0.0.1:0']";
-
-fn encode(packet: &Packet) -> Bytes {
-    let mut bytes = BytesMut::new();
-    codec::encode(Version::V5, packet, &mut bytes);
-    bytes.freeze()
-}
 
 /// Connects to `address` as Paho for Python does if it knows the node as `host`.
 fn open(address: SocketAddr, host: &str, connect: Connect) -> Result<WebSocket<TcpStream>, String> {
@@ -23,7 +17,7 @@ fn open(address: SocketAddr, host: &str, connect: Connect) -> Result<WebSocket<T
         .with_header("Origin", format!("http://{host}"));
     let (mut socket, _) = tungstenite::client(request, dial(address)).map_err(|error| error.to_string())?;
     socket
-        .send(Message::Binary(encode(&Packet::Connect(Box::new(connect)))))
+        .send(Message::Binary(encoded(Version::V5, &Packet::Connect(Box::new(connect)))))
         .expect("the connection is open");
     assert!(matches!(socket.read().expect("CONNACK").into_data()[..], [0x20, _, 0, 0, ..]));
     Ok(socket)
@@ -47,7 +41,7 @@ fn limits_apply_to_packets_and_not_to_messages() {
     let mut reader = Client::connect(address, v5("reader"));
     assert_eq!(subscribe(&mut reader, ["t"]), 1);
     let mut page = open(node.address_of("ws"), "localhost", v5("page")).expect("upgraded");
-    let publish = |payload: Vec<u8>| encode(&Packet::Publish(Publish::new("t", payload)));
+    let publish = |payload: Vec<u8>| encoded(Version::V5, &Packet::Publish(Publish::new("t", payload)));
     let burst: Vec<_> = (0..20).map(|part| publish(vec![part; 64 << 10])).collect();
     page.send(Message::binary(burst.concat())).expect("the connection is open");
     for part in 0..20 {

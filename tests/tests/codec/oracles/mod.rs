@@ -3,11 +3,11 @@
 
 mod known;
 
-use broker_core::codec::{DecodeError, Frame, Packet, PacketType, Version, answer_version, decode, encode};
+use broker_core::codec::{DecodeError, Frame, Packet, PacketType, Version, answer_version, decode};
 use broker_core::internal::base::rng::Rng;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use known::{KNOWN, KnownDifference};
-use tests::mutate::{corpus, mutant};
+use tests::mutate::{PacketParts, corpus, mutant};
 use tests::oracle::CodecOracle;
 use tests::wire;
 
@@ -102,7 +102,7 @@ fn is_shown(known: &KnownDifference) -> bool {
 fn differ(oracle: CodecOracle, version: Version, bytes: &Bytes) -> Option<CodecDifference> {
     // Framing is not compared, because mqtt-proto would allocate an oversized Remaining Length. The other
     // rules of the fixed header are compared.
-    if !whole_frame(bytes) || !comparable(oracle, version, bytes) {
+    if PacketParts::of(bytes).is_none() || !comparable(oracle, version, bytes) {
         return None;
     }
     let packet_type = PacketType::new(bytes[0] >> 4)?;
@@ -111,19 +111,11 @@ fn differ(oracle: CodecOracle, version: Version, bytes: &Bytes) -> Option<CodecD
         (Err(error), Ok(_)) => Some(CodecDifference::Lenient(packet_type, error)),
         (Ok(_), Err(error)) => Some(CodecDifference::Strict(packet_type, error)),
         (Ok(packet), Ok(written)) if read(version, &written).as_ref() == Ok(&packet) => {
-            assert_eq!(read(version, &encoded(version, &packet)).as_ref(), Ok(&packet));
+            assert_eq!(read(version, &wire::encoded(version, &packet)).as_ref(), Ok(&packet));
             None
         }
         (Ok(packet), Ok(_)) => Some(CodecDifference::Other(Box::new(packet))),
     }
-}
-
-/// Whether the Remaining Length matches the bytes that follow it.
-fn whole_frame(bytes: &[u8]) -> bool {
-    let length = &bytes[1..bytes.len().min(5)];
-    let Some(last) = length.iter().position(|byte| byte & 0x80 == 0) else { return false };
-    let body = length[..=last].iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7F));
-    2 + last + body == bytes.len()
 }
 
 /// Whether the oracle can be used for this packet.
@@ -140,12 +132,6 @@ fn comparable(oracle: CodecOracle, version: Version, bytes: &Bytes) -> bool {
 
 fn read(version: Version, bytes: &Bytes) -> Result<Packet, DecodeError> {
     decode(version, Frame::whole(bytes)?)
-}
-
-fn encoded(version: Version, packet: &Packet) -> Bytes {
-    let mut out = BytesMut::new();
-    encode(version, packet, &mut out);
-    out.freeze()
 }
 
 fn hex(bytes: &[u8]) -> String {
