@@ -1,12 +1,12 @@
 //! Blocking requests with the admin API's client, and a mock HTTP server.
 
-use crate::{TIMEOUT, block_on};
+use crate::{TIMEOUT, bind_loopback, block_on};
 use http::header::HOST;
 use http::request::Builder;
 use http::{HeaderMap, Request};
 use quorate_admin::admin_api::client;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
@@ -118,8 +118,7 @@ pub struct MockServer {
 impl MockServer {
     /// Starts a server. `respond` maps a request's path to the status and the body of the response.
     pub fn start(respond: impl Fn(&str) -> (u16, String) + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("127.0.0.1 has a free port");
-        let address = listener.local_addr().expect("the socket is bound");
+        let (listener, address) = bind_loopback();
         let (sender, requests) = mpsc::channel();
         let serve = Arc::new(move |mut stream: TcpStream| {
             let request = HttpMessage::read(&stream)?;

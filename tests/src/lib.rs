@@ -44,12 +44,19 @@ pub use wait::{TIMEOUT, block_on, eventually, poll_until, poll_within};
 pub use workdir::{SERVE, Workdir, await_ready};
 
 use quorate_process::loopback;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
 /// See [`loopback::free_address`].
 pub fn free_address() -> SocketAddr {
     loopback::free_address().expect("a port is free")
+}
+
+/// Listens on a free port of 127.0.0.1, for a mock server or to occupy that port.
+pub fn bind_loopback() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+    let address = listener.local_addr().expect("the socket is bound");
+    (listener, address)
 }
 
 /// See [`loopback::free_port_range`].

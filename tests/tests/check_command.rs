@@ -4,11 +4,10 @@
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tests::sources::entries;
-use tests::{Client, FinishedProcess, Process, Workdir, free_address, read_retained, v3};
+use tests::{Client, FinishedProcess, Process, Workdir, bind_loopback, free_address, read_retained, v3};
 
 /// The base configuration: an ephemeral port, and small log segments that are quick to create.
 const BASE: &str = "listen = ['127.0.0.1:0']\nstorage.segment_bytes = 65536\n";
@@ -63,8 +62,8 @@ fn cluster() -> String {
 
 #[test]
 fn check_and_serve_reject_the_same_configurations() {
-    let taken = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let taken = format!("websocket.listen = ['{}']", taken.local_addr().expect("the socket is bound"));
+    let (_listener, address) = bind_loopback();
+    let taken = format!("websocket.listen = ['{address}']");
     for (options, expected) in [
         ("monitoring.token_file = 'missing'", "cannot read the token"),
         ("monitoring.token_file = 'short'", "shorter than 16 characters"),

@@ -4,10 +4,13 @@ use rustix::process::{Pid, Signal, test_kill_process};
 use serde_json::Value;
 use std::fs;
 use std::io::Write as _;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::Command;
 use tests::http::{HttpMessage, request};
-use tests::{Process, Workdir, chaos_binary, dial, eventually, poll_until, quorate_binary, run, send_signal};
+use tests::{
+    Process, Workdir, bind_loopback, chaos_binary, dial, eventually, poll_until, quorate_binary, run,
+    send_signal,
+};
 
 /// A `chaos demo` whose temporary files are in `dir`.
 fn command(dir: &Workdir, arguments: &str) -> Command {
@@ -144,10 +147,10 @@ fn no_signal_leaves_a_process_or_a_file() {
 
 #[test]
 fn a_failed_start_is_explained_and_leaves_no_file() {
-    let (dir, taken) = (Workdir::new(), TcpListener::bind("127.0.0.1:0").expect("a port is free"));
-    let port = taken.local_addr().expect("the socket is bound").port();
+    let dir = Workdir::new();
+    let (_listener, taken) = bind_loopback();
     for (arguments, expected) in [
-        (format!("--port {port}"), "choose another port with --port"),
+        (format!("--port {}", taken.port()), "choose another port with --port"),
         ("--port 0 --quorate missing".to_owned(), "build it with `cargo build"),
         (format!("--port 0 --quorate {}", chaos_binary().display()), "ended with status 2"),
     ] {

@@ -5,7 +5,9 @@ use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use chaos_scenarios::study::deployment::Deployment;
 use rustix::process::Signal;
 use std::net::{SocketAddr, TcpListener};
-use tests::{Client, ConnectExt as _, Process, Workdir, chaos_binary, eventually, qos1, send_signal, v5};
+use tests::{
+    Client, ConnectExt as _, Process, Workdir, bind_loopback, chaos_binary, eventually, qos1, send_signal, v5,
+};
 
 fn record(dir: &Workdir, arguments: &str) -> Process {
     Process::start(&mut dir.program(chaos_binary(), &format!("record {arguments}")))
@@ -126,9 +128,8 @@ fn serve_old_protocol(listener: &TcpListener) -> Client {
 fn an_old_broker_is_recorded_across_a_lost_connection() {
     let dir = Workdir::new();
     dir.write("deployment.toml", "an earlier recording");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (listener, address) = bind_loopback();
     listener.set_nonblocking(true).expect("the socket is open");
-    let address = listener.local_addr().expect("the socket is bound");
     let mut recorder = record(&dir, &format!("{address} --seconds 3600 --force"));
     drop(serve_old_protocol(&listener));
     recorder.expect_log("lost the connection");

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use real_runtime::FileDisk;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use tests::sources::{entries, file_name, files_with_prefix};
-use tests::{Client, Cluster, ConnectExt as _, FinishedProcess, SERVE, Workdir, free_address, v3};
+use tests::{
+    Client, Cluster, ConnectExt as _, FinishedProcess, SERVE, Workdir, bind_loopback, free_address, v3,
+};
 
 /// Writes `config`, and runs a node that must exit by itself.
 fn run_node(dir: &Workdir, config: &str, flags: &str) -> FinishedProcess {
@@ -98,10 +100,10 @@ fn without_authentication_only_loopback_is_served() {
 
 #[test]
 fn port_conflict_is_reported_before_data_is_touched() {
-    let (dir, taken) = (Workdir::new(), TcpListener::bind("127.0.0.1:0").expect("a port is free"));
-    let address = taken.local_addr().expect("the socket is bound").to_string();
+    let dir = Workdir::new();
+    let (_listener, address) = bind_loopback();
     let finished = run_node(&dir, "", &format!("--listen {address}"));
-    finished.assert_error(1, &address);
+    finished.assert_error(1, &address.to_string());
     finished.assert_error(1, "the address is in use");
     assert!(!dir.path("data").exists());
 }

@@ -1,14 +1,12 @@
 //! Data for the dashboard that the cluster of the browser tests does not have.
 
 use super::get;
-use std::net::TcpListener;
-use tests::{Workdir, eventually, free_port_range};
+use tests::{Workdir, bind_loopback, eventually, free_port_range};
 
 #[test]
 fn an_https_dashboard_keeps_its_host_name_and_bridges_and_destinations_have_a_search() {
     let (dir, port) = (Workdir::new(), free_port_range().start);
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let remote = listener.local_addr().expect("bound");
+    let (_listener, remote) = bind_loopback();
     dir.succeed("certs . node,localhost");
     dir.write("token", "monitor-0123456789abcdef");
     let (mut node, _) = dir.serve(&format!(

@@ -1,10 +1,11 @@
 //! TCP proxies whose traffic a test can cut off without a reset, as in a network partition.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use tests::bind_loopback;
 
 #[derive(Clone, Default)]
 pub(super) struct WanProxy {
@@ -18,8 +19,8 @@ impl WanProxy {
 
     /// Starts a proxy for `target`, and returns the proxy's address.
     pub(super) fn proxy(&self, target: SocketAddr) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let (address, wan) = (listener.local_addr().expect("the socket is bound"), self.clone());
+        let (listener, address) = bind_loopback();
+        let wan = self.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // If the target is down, the client sees its connection close.

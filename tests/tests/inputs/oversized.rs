@@ -2,11 +2,10 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Stdio;
 use std::thread;
-use tests::{Process, Workdir, http};
+use tests::{Process, Workdir, bind_loopback, http};
 
 /// Creates a sparse file of 5 GiB that begins with `start`.
 fn sparse_file(path: &Path, start: &[u8]) {
@@ -65,8 +64,8 @@ fn endless_invitation_is_refused() {
 
 #[test]
 fn huge_http_response_is_refused_before_its_body_arrives() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let url = format!("http://{}", listener.local_addr().expect("the socket is bound"));
+    let (listener, address) = bind_loopback();
+    let url = format!("http://{address}");
     let server = thread::spawn(move || {
         let mut stream = listener.accept().expect("a client").0;
         http::HttpMessage::read(&stream).expect("the client sends a request");

@@ -1,9 +1,8 @@
 //! Tests `quorate health` against a mock node.
 
-use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 use tests::http::MockServer;
-use tests::{FinishedProcess, Workdir};
+use tests::{FinishedProcess, Workdir, bind_loopback};
 
 fn health(url: &str) -> FinishedProcess {
     Workdir::new().run(&format!("health --url {url}"))
@@ -37,8 +36,8 @@ fn unready_node_is_reported_with_a_one_line_reason() {
 
 #[test]
 fn unreachable_or_silent_node_fails_within_three_seconds() {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-    let url = format!("http://{}", listener.local_addr().expect("the socket is bound"));
+    let (listener, address) = bind_loopback();
+    let url = format!("http://{address}");
     let (dir, start) = (Workdir::new(), Instant::now());
     let silent = dir.run(&format!("health --url {url}"));
     silent.assert_error(1, "did not respond within 2.5 s");

@@ -5,17 +5,15 @@ use super::{accept_bridge, connect};
 use broker_core::codec::QoS::{AtLeastOnce, AtMostOnce};
 use broker_core::codec::Version::V3;
 use broker_core::codec::packet::Publish;
-use std::net::TcpListener;
-use tests::qos1;
+use tests::{bind_loopback, qos1};
 
 #[test]
 fn overlapping_topics_keep_their_prefixes_and_the_highest_qos() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (listener, address) = bind_loopback();
     let install = MosquittoInstallation::new(&format!(
-        "LISTENER\nallow_anonymous true\nconnection up\naddress {}\nnotifications_local_only true\n\
+        "LISTENER\nallow_anonymous true\nconnection up\naddress {address}\nnotifications_local_only true\n\
          topic lab/# out 0\ntopic lab/alarm/# out 1\ntopic door/# out 0 lab/ north/\ntopic +/+/fault out 1\n\
-         topic \"a b/#\" out 1",
-        listener.local_addr().expect("the socket is bound")
+         topic \"a b/#\" out 1"
     ));
     assert_has(&install.import(), &[":7: topic: it overlaps another line"]);
     let _node = install.start_quorate("mqtt");

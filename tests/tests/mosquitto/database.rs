@@ -15,10 +15,10 @@ use broker_core::internal::backup::mosquitto::{ConversionOptions, Database, writ
 use broker_core::time::WallTime;
 use std::collections::BTreeMap;
 use std::io::Cursor;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::{env, fs};
 use tests::installed::are_installed;
-use tests::{PACKET_ID, ack, qos1};
+use tests::{PACKET_ID, ack, bind_loopback, qos1};
 
 const CONF: &str = "LISTENER\nallow_anonymous true\npersistence true";
 const WITH_USERS: &str = "LISTENER\npassword_file passwd\nacl_file acl\npersistence true";
@@ -109,11 +109,10 @@ fn the_databases_of_other_versions_hold_the_same() {
 
 #[test]
 fn a_bridge_completes_its_exchange_and_sends_its_queue() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (listener, address) = bind_loopback();
     let install = MosquittoInstallation::new(&format!(
-        "{CONF}\nconnection up\naddress {}\nclientid edge\nlocal_clientid logger\ntry_private false\n\
-         notifications false\ntopic # out 2 lab/ site/",
-        listener.local_addr().expect("the socket is bound")
+        "{CONF}\nconnection up\naddress {address}\nclientid edge\nlocal_clientid logger\ntry_private false\n\
+         notifications false\ntopic # out 2 lab/ site/"
     ));
     install.write("mosquitto.db", saved("2.0.20"));
     assert_has(&install.import(), &["does not forward their topic: 1"]);

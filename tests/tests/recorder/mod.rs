@@ -11,14 +11,14 @@ use rusqlite::Connection;
 use rusqlite::types::FromSql;
 use std::io::{Read as _, Write as _};
 use std::iter::repeat_n;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use tests::installed::{are_installed, has_loopback_network};
 use tests::small_disk::SmallDisk;
 use tests::tls::encrypt;
 use tests::{
-    Client, Cluster, Process, Workdir, await_ready, eventually, free_address, poll_until, qos1,
-    quorate_binary, run, send_signal, succeed, v3, v5,
+    Client, Cluster, Process, Workdir, await_ready, bind_loopback, eventually, free_address, poll_until,
+    qos1, quorate_binary, run, send_signal, succeed, v3, v5,
 };
 
 const CONFIG: &str = "data = 'data'\nlisten = ['127.0.0.1:0']\n";
@@ -155,9 +155,8 @@ fn a_proxy_that_fails_or_refuses_mqtt_5_loses_no_queued_reading() {
     {
         let (dir, _node, address) = subscribed();
         Client::connect(address, v3("sensor")).publish_retained("lab/a", "queued");
-        let proxy = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let mut recorder =
-            dir.start(&format!("recorder r.db --broker {}", proxy.local_addr().expect("bound")));
+        let (proxy, proxy_address) = bind_loopback();
+        let mut recorder = dir.start(&format!("recorder r.db --broker {proxy_address}"));
         for _ in 0..failures {
             let (mut link, _) = proxy.accept().expect("a connection");
             assert!(link.read(&mut [0; 1_000]).expect("a CONNECT") > 0);

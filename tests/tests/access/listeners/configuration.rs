@@ -1,8 +1,7 @@
 //! `quorate check` with `[[listener]]` tables.
 
 use super::{PASSWORDS, table};
-use std::net::TcpListener;
-use tests::Workdir;
+use tests::{Workdir, bind_loopback};
 
 #[test]
 fn unsafe_or_contradictory_tables_are_refused_with_their_line() {
@@ -62,7 +61,7 @@ fn check_shows_the_policy_and_finds_missing_files_and_busy_ports() {
         "{valid:?}"
     );
     check(&text.replace("ca.crt", "absent.crt")).assert_error(1, "etc/absent.crt");
-    let busy = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let text = text.replace("127.0.0.1:0", &busy.local_addr().expect("an address").to_string());
+    let (_busy, address) = bind_loopback();
+    let text = text.replace("127.0.0.1:0", &address.to_string());
     assert!(check(&text).error(1).ends_with("another port with `listen` of [[listener]] 1"));
 }
