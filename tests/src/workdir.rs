@@ -92,6 +92,19 @@ impl Workdir {
         fs::rename(self.path(from), self.path(to)).expect(from);
     }
 
+    /// Creates an empty directory.
+    pub fn create_dir(&self, name: &str) {
+        fs::create_dir(self.path(name)).expect(name);
+    }
+
+    /// Removes a file or a directory, which must exist.
+    #[track_caller]
+    pub fn remove(&self, name: &str) {
+        let path = self.path(name);
+        let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+        removed.expect(name);
+    }
+
     /// A command for an installed program.
     pub fn program(&self, program: impl AsRef<Path>, line: &str) -> Command {
         let mut command = Command::new(locate(program.as_ref()));

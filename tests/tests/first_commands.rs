@@ -51,7 +51,7 @@ fn an_added_sensor_gets_a_rule_and_its_readings_reach_the_archive() {
     let mut node = dir.start_in("lab/node-1", "serve --config quorate.toml");
     node.address_of("mqtts");
     // An earlier run was interrupted while it wrote its first file.
-    fs::create_dir(dir.path("freezer")).unwrap();
+    dir.create_dir("freezer");
     dir.write("freezer/.sensor.json.123", "{");
     let output = dir.succeed("add-sensor lab freezer");
     assert!(!dir.path("freezer/.sensor.json.123").exists());
@@ -79,7 +79,7 @@ fn an_added_sensor_gets_a_rule_and_its_readings_reach_the_archive() {
             in_lab("users remove freezer --yes");
         }
         if steps == 3 {
-            fs::remove_file(dir.path("freezer/paho_sensor.py")).unwrap();
+            dir.remove("freezer/paho_sensor.py");
         }
         assert_eq!(dir.succeed("add-sensor lab freezer").contains("added the user"), steps >= 2);
         assert_eq!((&settings(), in_lab("acl list").matches("lab/freezer/#").count()), (&before, 1));

@@ -37,7 +37,7 @@ fn serve(config: &str, host: &str) -> (Process, Workdir) {
 #[test]
 fn the_note_about_the_build_goes_to_standard_error() {
     let dir = Workdir::with_binary(quorate_binary());
-    fs::create_dir(dir.path("service")).expect("the directory is writable");
+    dir.create_dir("service");
     for line in ["prepare lab 127.0.0.1 127.0.0.2 127.0.0.3", "install lab/node-1 --into service"] {
         let finished = dir.run(line).assert_success();
         let has_note = [&finished.stdout, &finished.stderr].map(|text| text.contains("not a release build"));

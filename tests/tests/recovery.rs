@@ -31,7 +31,7 @@ fn empty_member_is_replaced_with_the_command_that_the_errors_name() {
     );
     cluster.run("join --replace 2 --config 3.toml").assert_error(2, "configures node 3, not node 2");
     third.kill();
-    fs::remove_dir_all(cluster.path("3")).expect("the path can be removed");
+    cluster.remove("3");
     let mut empty = cluster.start("serve --config 3.toml");
     empty.expect_log(ADVICE);
     first.expect_log(ADVICE);

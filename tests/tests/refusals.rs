@@ -170,7 +170,7 @@ fn newer_record_is_reported_and_left_unchanged() {
     let dir = dir_with_data();
     add_newer_record(&dir.path("data"));
     // Remove the lock file, which a copied data directory may lack.
-    fs::remove_file(dir.path("data/lock")).expect("the file exists");
+    dir.remove("data/lock");
     let error = refusal_of_data(&dir);
     assert!(error.contains("version 200"), "{error}");
 }

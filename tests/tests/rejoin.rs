@@ -1,6 +1,5 @@
 //! Tests `recovery.rejoin`: members with empty data directories return under their own configuration.
 
-use std::fs;
 use tests::{Client, Cluster, Process, http, read_retained, v3};
 
 const CONFIG: &str = "recovery.rejoin = true\nmonitoring.listen = ['{http}']";
@@ -35,7 +34,7 @@ fn every_member_can_lose_its_data_as_soon_as_the_previous_one_is_ready() {
     let mut nodes = Vec::from(nodes);
     for node in [1, 2, 3, 1] {
         nodes.remove(0).kill();
-        fs::remove_dir_all(cluster.path(&node.to_string())).expect("the node has a data directory");
+        cluster.remove(&node.to_string());
         nodes.push(ready(serve(&cluster, node)));
     }
     assert_eq!(members(&cluster), [1002, 1003, 2001]);

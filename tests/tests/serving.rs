@@ -1,10 +1,10 @@
 //! End-to-end tests of `quorate serve`, from startup to shutdown.
 
 use broker_core::codec::Packet;
+use std::io;
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::process::Stdio;
-use std::{fs, io};
 use tests::{
     Client, Cluster, ConnectExt as _, Process, SERVE, Workdir, await_ready, binary_under_test, connack,
     eventually, is_admitted, qos1, v3,
@@ -275,7 +275,7 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
     dir.write("passwords", "alice\n");
     broker.reload("the previous users stay in effect");
     assert_eq!(code(("bob", "two")), 0);
-    fs::remove_file(dir.path("passwords")).expect("the file exists");
+    dir.remove("passwords");
     broker.reload("cannot read the password file");
     assert_eq!(code(("bob", "two")), 0);
 

@@ -1,6 +1,5 @@
 //! A node without its configuration file does not serve protected data.
 
-use std::fs;
 use tests::Workdir;
 
 const OPEN: &str = "data = 'data'\n";
@@ -28,7 +27,7 @@ fn plain_serve_refuses_unmarked_data_that_the_file_beside_it_protects() {
     let dir = Workdir::new();
     dir.write("quorate.toml", format!("{OPEN}{RULE}"));
     drop(dir.serve(RULE));
-    fs::remove_file(dir.path("data/needs-config")).unwrap();
+    dir.remove("data/needs-config");
     let refusal = dir.run(PLAIN);
     assert!(refusal.stderr.contains("start with --config quorate.toml"), "{}", refusal.stderr);
 }

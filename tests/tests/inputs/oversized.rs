@@ -1,6 +1,6 @@
 //! Huge and endless inputs are refused, with the limit in the message.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
@@ -24,7 +24,7 @@ fn a_deeply_nested_option_is_refused() {
 #[test]
 fn huge_files_of_a_configuration_are_refused() {
     let dir = Workdir::new();
-    fs::create_dir(dir.path("member")).expect("the file is writable");
+    dir.create_dir("member");
     for name in ["huge", "member/member.toml"] {
         sparse_file(&dir.path(name), b"");
     }

@@ -1,6 +1,5 @@
 //! A directory with mosquitto's files, from which either broker can be started.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use tests::{Process, Workdir, free_address};
@@ -41,7 +40,7 @@ impl MosquittoInstallation {
     /// Imports with further `options` into a new directory. Returns the report and the configuration.
     pub(super) fn import_with(&self, options: &str) -> (String, String) {
         if self.path("imported").exists() {
-            fs::remove_dir_all(self.path("imported")).expect("the file is writable");
+            self.remove("imported");
         }
         let report = self.succeed(&format!("import-mosquitto mosquitto.conf {options}"));
         (report, self.read("imported/quorate.toml"))

@@ -19,7 +19,7 @@ fn a_restart_resolves_only_the_alerts_whose_cause_has_ended() {
 
     // The bridge moves to another member, and still has no remote broker.
     nodes.stop(reporter);
-    fs::remove_file(dir.path(&format!("saved-{reporter}/.quorate-failed"))).expect("the marker exists");
+    dir.remove(&format!("saved-{reporter}/.quorate-failed"));
     nodes.start_nodes(&[reporter]);
     nodes.process(reporter).expect_log("resolved: the latest backup into");
     let records = poll_until(|| history("bridge_down"), |list| list["is_complete"] == true).to_string();

@@ -46,7 +46,7 @@ fn lost_files_stop_a_rolling_restart_until_all_are_repaired() {
     nodes.members(1, "safe-to-stop 1").assert_error(1, "do not stop node 1 now: node 2 ");
 
     for name in intact.keys() {
-        fs::remove_file(nodes.path(&format!("3/{name}"))).expect("the file exists");
+        nodes.remove(&format!("3/{name}"));
     }
     eventually(|| has_files(&nodes, 3, &intact));
     let has_alert = |node, text: &str| text.contains(&format!("alert segment_damaged (node {node})"));

@@ -45,7 +45,7 @@ fn the_backups_of_a_lost_node_outlive_the_rotation_of_its_empty_successor() {
     let (node, _) = dir.serve("data = 'data'");
     let (of_lost_node, _) = back_up();
     node.kill();
-    fs::remove_dir_all(dir.path("data")).expect("the node has stopped");
+    dir.remove("data");
     let (node, _) = dir.serve("data = 'data'");
     let (first, _) = back_up();
     // A restart continues the data set.
@@ -60,7 +60,7 @@ fn the_backups_of_a_lost_node_outlive_the_rotation_of_its_empty_successor() {
 #[test]
 fn a_failed_backup_has_an_alert_until_the_next_one_succeeds() {
     let dir = Workdir::new();
-    fs::create_dir(dir.path("saved")).expect("the directory is writable");
+    dir.create_dir("saved");
     let (mut node, _) =
         dir.serve(&format!("data = 'data'\nbackup.directory = '{}'", dir.path("saved").display()));
     dir.write("other.toml", "data = 'no-node'");

@@ -86,7 +86,7 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritte
     let at = poll_until(find, Option::is_some).expect("the poll has found the reading");
     let file = fs::OpenOptions::new().write(true).open(&path).expect("the log exists");
     file.write_all_at(b"A", at as u64).expect("the log is writable");
-    fs::remove_file(nodes.path("3/member.toml")).expect("a member has an identity file");
+    nodes.remove("3/member.toml");
 
     nodes.process(3).expect_log("the write-ahead log is damaged (");
     let listing = nodes.members(1, "");
@@ -126,7 +126,7 @@ fn deleted_and_truncated_files_stop_a_rolling_restart_at_once() {
     }
     fs::remove_file(spare_of("2")).expect("the file exists");
     nodes.run(&ask(3)).assert_error(1, "node 2 would not return from a restart");
-    fs::remove_file(nodes.path("1/wal-0000000000000001")).expect("the log exists");
+    nodes.remove("1/wal-0000000000000001");
     nodes.run(&ask(3)).assert_error(1, "wal-0000000000000001: the file is missing");
 
     eventually(|| nodes.run(&ask(3)).status.success());
@@ -142,7 +142,7 @@ fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
     let dir = Workdir::new();
     let (mut node, address) = dir.serve("data = 'data'");
     Client::connect(address, v3("sensor")).publish_retained("lab/1", "21.5");
-    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    dir.remove("data/wal-0000000000000001");
     node.expect_log("the file is missing");
     node.expect_log("resolved: the write-ahead log is damaged");
     node.stop();
@@ -157,9 +157,9 @@ fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
 
     let dir = Workdir::new();
     dir.serve("").0.stop();
-    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    dir.remove("data/wal-0000000000000001");
     dir.run(tests::SERVE).assert_error(1, "the newest file of the log, is missing");
-    fs::remove_file(dir.path("data/last-segment-0000000000000001")).expect("the marker exists");
+    dir.remove("data/last-segment-0000000000000001");
     dir.serve("").0.stop();
 }
 

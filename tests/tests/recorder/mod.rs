@@ -86,7 +86,7 @@ fn one_command_sets_up_a_secured_cluster_and_later_starts_need_no_token() {
 
     let [first_node, _second, _third] = nodes;
     first_node.kill();
-    std::fs::remove_file(dir.path("lab/admin-token")).expect("the token exists");
+    dir.remove("lab/admin-token");
     let _recorder = record(&dir, "r.db");
     assert_eq!(payloads_until(&dir, "QoS 1"), ["QoS 0", "QoS 1"]);
 }

@@ -115,7 +115,7 @@ impl Fixture {
             RandomAction::Restore if !self.copies.is_empty() => {
                 let copy = self.rng.pick(&self.copies).clone();
                 if exists && self.rng.chance(1, 2) {
-                    fs::remove_file(self.dir.path(&current)).expect("the file exists");
+                    self.dir.remove(&current);
                 }
                 self.dir.write(&current, fs::read(self.dir.path(&copy)).expect("the copy exists"));
                 self.may_have_gaps = true;
@@ -226,7 +226,7 @@ impl Fixture {
                 self.may_have_gaps = true;
                 self.dir.rename(&log, &format!("{}-wal", self.moved));
             } else if said.contains("does not fit") {
-                fs::remove_file(self.dir.path(&log)).expect("the log exists");
+                self.dir.remove(&log);
             } else if let Some((_, paths)) = said.split_once(", and move ") {
                 let (from, to) = paths.split_once(" to ").expect("two paths");
                 fs::rename(from, to).expect("the log exists");

@@ -118,7 +118,7 @@ fn a_setup_by_root_leaves_the_files_to_the_owner_of_the_directory() {
     }
     let dir = Workdir::new();
     let _node = dir.serve(CONFIG);
-    fs::create_dir(dir.path("state")).expect("a writable directory");
+    dir.create_dir("state");
     chown(dir.path("state"), Some(SERVICE), Some(SERVICE)).expect("root may do that");
     dir.succeed(&SETUP.replace("r.db", "state/r.db"));
     for suffix in ["", "-wal", "-shm", "-lock", ".login"] {

@@ -94,6 +94,6 @@ fn full_continues_after_a_failure_and_resumes_until_the_sources_change() {
     // A pass during which the sources changed counts neither for the old nor for the new sources.
     dir.write("ci/jobs.txt", "a touch edited\nb printf b >>target/started\n");
     assert_eq!(run_full(&dir, "").0.status.code(), Some(1));
-    fs::remove_file(dir.path("edited")).expect("the job created the file");
+    dir.remove("edited");
     assert_eq!(run_full(&dir, "b").1, "b");
 }

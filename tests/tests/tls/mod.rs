@@ -7,7 +7,6 @@ use broker_core::codec::{Packet, QoS};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, NamedGroup, RootCertStore};
-use std::fs;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -159,11 +158,11 @@ fn invalid_certificate_files_are_rejected_at_startup() {
     assert_refused("contains no certificate; use a PEM file");
     dir.write("certs/broker.crt", b"\x30\x82\x01\x0a\x02\x82");
     assert_refused("broker.crt is not in PEM format; convert it: openssl x509");
-    fs::remove_file(dir.path("certs/broker.crt")).expect("the file exists");
+    dir.remove("certs/broker.crt");
     dir.succeed("certs certs broker");
     dir.write("certs/ca.crt", dir.read("certs/lamp.crt"));
     assert_refused("ca.crt contains a certificate that is not a CA certificate");
-    fs::remove_file(dir.path("certs/ca.key")).expect("the file exists");
+    dir.remove("certs/ca.key");
     dir.run("certs certs bulb").assert_error(1, "has ca.crt but no ca.key; restore the missing file");
     for wrong in ["ca", "a b", "../x", "x,a b", ""] {
         let refused = run(dir.command("certs certs").arg(wrong));

@@ -123,7 +123,7 @@ fn a_deleted_crl_applies_until_the_operator_reloads() {
     write(&dir, "ca.crl", crl(&issuer(&dir, "ca"), 7).der());
     let (mut broker, address) = start(&dir);
     let is_admitted = || logs_in(&mut encrypt_with(&config_of(&dir, "stolen"), address));
-    std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
+    dir.remove("certs/ca.crl");
     broker.expect_log("ca.crl is missing or older than before");
     assert!(!is_admitted());
     broker.reload("reloaded the certificates");
@@ -155,7 +155,7 @@ fn revocations_outlast_a_restart_without_their_crl_until_the_operator_reloads() 
     let (broker, _) = start(&dir);
     eventually(|| dir.path("data/revocations").exists());
     broker.stop();
-    std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
+    dir.remove("certs/ca.crl");
 
     let (mut broker, address) = start(&dir);
     broker.await_output("lack earlier entries");
@@ -177,7 +177,7 @@ fn revocations_apply_again_when_a_replaced_ca_returns_without_its_crl() {
     let (broker, _) = start(&dir);
     eventually(|| dir.path("data/revocations").exists());
     broker.stop();
-    std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
+    dir.remove("certs/ca.crl");
 
     let (original, namesake) = (dir.read("certs/ca.crt"), configure("").read("certs/ca.crt"));
     for ca in [namesake, original] {

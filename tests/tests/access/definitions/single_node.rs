@@ -1,7 +1,6 @@
 //! Tests the commands for bridges and alert destinations, and their reload from the file, on a single node.
 
 use super::{BridgeRemoteBroker, MockWebhook, runner};
-use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use tests::{Workdir, free_address};
 
@@ -52,8 +51,8 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
     let email = "set mail --server 127.0.0.1:1 --from a@lab.example --user a --password-file input --to";
     run(&format!("alerts destinations {email} nobody")).assert_error(2, "not an e-mail address");
     assert!(run(&format!("alerts destinations {email} b@lab.example --ca certs/ca.crt")).status.success());
-    fs::remove_dir_all(dir.path("certs")).expect("the path can be removed");
-    fs::remove_file(dir.path("input")).expect("the path can be removed");
+    dir.remove("certs");
+    dir.remove("input");
 
     central.expect_forwarding(&dir, "1.toml", "first");
     assert_eq!(
