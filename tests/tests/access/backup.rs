@@ -1,16 +1,15 @@
 //! Tests that a backup carries users, rules, bans, revocations and limits to another node.
 
-use super::{ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED, UNAVAILABLE, configure, login, resume, start_cluster};
+use super::{
+    ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED, UNAVAILABLE, configure, login, resume, start_cluster, start_node,
+};
 use tests::{ConnectExt as _, Workdir, connack, v3};
 
 #[test]
 fn online_and_offline_backups_restore_the_access_settings() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    dir.succeed_with_input("passwd --stdin passwords-1 gone", "x");
-    configure(&dir, 1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = '%u/#'\n");
+    let rule = "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = '%u/#'\n";
+    let (dir, source, address) = start_node(&[("alice", "one"), ("gone", "x")], rule);
     dir.succeed("certs certs lamp");
-    let (source, address) = dir.serve_node(1);
     dir.succeed_with_input("users add bob --stdin --config 1.toml", "two");
     for change in [
         "users remove gone --yes",

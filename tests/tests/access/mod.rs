@@ -30,6 +30,17 @@ fn configure(dir: &Workdir, node: u8, more: &str) {
     dir.write(&format!("{node}.toml"), text);
 }
 
+/// Starts the standalone node 1 of [`configure`], with these users and passwords in its password file.
+fn start_node(users: &[(&str, &str)], more: &str) -> (Workdir, Process, SocketAddr) {
+    let dir = Workdir::new();
+    for (user, password) in users {
+        dir.succeed_with_input(&format!("passwd --stdin passwords-1 {user}"), password);
+    }
+    configure(&dir, 1, more);
+    let (node, address) = dir.serve_node(1);
+    (dir, node, address)
+}
+
 /// Starts three members with `more` sections. Their password files have `alice` with the password `one`.
 fn start_cluster(dir: &Workdir, more: &str) -> [(Process, SocketAddr); 3] {
     dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");

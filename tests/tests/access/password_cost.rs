@@ -1,6 +1,6 @@
 //! Tests the CPU and memory cost of password checks.
 
-use super::{ACCEPTED, BAD_LOGIN, configure, login, start_cluster};
+use super::{ACCEPTED, BAD_LOGIN, login, start_cluster, start_node};
 use quorate_admin::admin_api::client::HttpClient;
 use tests::{TIMEOUT, Workdir, block_on, eventually, http};
 
@@ -58,10 +58,7 @@ fn member_that_reloads_later_refuses_the_old_password_and_gets_the_new_tag() {
 #[test]
 #[cfg(target_os = "linux")]
 fn password_checks_return_their_memory() {
-    let dir = Workdir::new();
-    configure(&dir, 1, "");
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    let (node, address) = dir.serve_node(1);
+    let (dir, node, address) = start_node(&[("alice", "one")], "");
     let resident_kib = || -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
         let value = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);

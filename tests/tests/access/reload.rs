@@ -1,13 +1,11 @@
 //! Tests `quorate config reload`, and the sessions of users who leave the password file.
 
-use super::{ACCEPTED, NOT_AUTHORIZED, configure, login, resume};
-use tests::{Client, ConnectExt as _, Workdir, connack, eventually, is_admitted, v3};
+use super::{ACCEPTED, NOT_AUTHORIZED, configure, login, resume, start_node};
+use tests::{Client, ConnectExt as _, connack, eventually, is_admitted, v3};
 
 #[test]
 fn reload_reports_the_effect_of_each_changed_option() {
-    let dir = Workdir::new();
-    configure(&dir, 1, "allow_anonymous = true");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) = start_node(&[], "allow_anonymous = true");
     assert!(dir.succeed("config reload --config 1.toml").ends_with("node 1: no option has changed\n"));
     dir.succeed("limits set bytes_per_second_max 0 --config 1.toml");
     let options = "allow_anonymous = true\n[limits]\nreceive_max = 7\n[log]\nlevel = 'debug'\n[protection]\n\
@@ -32,11 +30,7 @@ fn reload_reports_the_effect_of_each_changed_option() {
 
 #[test]
 fn user_who_is_commented_out_keeps_the_backlog_and_raises_an_alert() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
-    dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
-    configure(&dir, 1, "");
-    let (mut node, address) = dir.serve_node(1);
+    let (dir, mut node, address) = start_node(&[("old", "one"), ("new", "two")], "");
     resume(address, "logger", ("old", "one")).subscribe("lab/#");
     let mut sensor = Client::connect(address, v3("sensor").login(("new", "two")));
     sensor.publish("lab/freezer", "before");
@@ -56,11 +50,7 @@ fn user_who_is_commented_out_keeps_the_backlog_and_raises_an_alert() {
 
 #[test]
 fn clean_start_of_another_user_ends_only_that_session_of_a_removed_user() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
-    dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
-    configure(&dir, 1, "");
-    let (node, address) = dir.serve_node(1);
+    let (dir, node, address) = start_node(&[("old", "one"), ("new", "two")], "");
     for client in ["logger", "display"] {
         assert_eq!(resume(address, client, ("old", "one")).connack(), [0, ACCEPTED]);
     }
@@ -74,10 +64,8 @@ fn clean_start_of_another_user_ends_only_that_session_of_a_removed_user() {
 
 #[test]
 fn users_and_rules_can_move_from_the_files_to_the_replicated_settings() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    configure(&dir, 1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = 'old'\n");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) =
+        start_node(&[("alice", "one")], "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = 'old'\n");
     dir.succeed_with_input("users passwd alice --stdin --config 1.toml", "two");
     dir.succeed("acl add allow all new --config 1.toml");
     assert!(!dir.succeed("config reload --config 1.toml").contains("warning"));

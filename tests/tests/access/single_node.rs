@@ -1,16 +1,13 @@
 //! Tests the effect of each command on the clients of one node.
 
-use super::{ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED, configure, login, resume};
+use super::{ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED, login, resume, start_node};
 use broker_core::codec::Packet;
 use serde_json::json;
 use tests::{Client, ConnectExt as _, PACKET_ID, Workdir, ack, eventually, is_admitted, qos1, v3};
 
 #[test]
 fn new_password_and_removal_end_connections_and_survive_a_restart() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    configure(&dir, 1, "audit_file = 'audit.log'");
-    let (node, address) = dir.serve_node(1);
+    let (dir, node, address) = start_node(&[("alice", "one")], "audit_file = 'audit.log'");
     dir.succeed_with_input("users add bob --stdin --scram --config 1.toml", "bob's secret");
     let duplicate = dir.run_with_input("users add alice --stdin --config 1.toml", "x");
     duplicate.assert_error(1, "already exists");
@@ -67,10 +64,8 @@ fn first_user_turns_password_checks_on_after_a_confirmation() {
 
 #[test]
 fn rules_apply_to_connected_clients_and_precede_those_of_the_file() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    configure(&dir, 1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = '%u/#'\n");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) =
+        start_node(&[("alice", "one")], "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = '%u/#'\n");
     let mut alice = Client::connect(address, v3("a").login(("alice", "one")));
     let test = |topic| dir.succeed(&format!("acl test alice {topic} --config 1.toml"));
     assert_eq!(alice.try_subscribe("lab/door"), 0x80);
@@ -96,10 +91,7 @@ fn rules_apply_to_connected_clients_and_precede_those_of_the_file() {
 
 #[test]
 fn bans_end_connections_until_they_are_lifted_or_expire() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    configure(&dir, 1, "");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) = start_node(&[("alice", "one")], "");
     for (target, other_client) in
         [("a", ACCEPTED), ("--user alice", NOT_AUTHORIZED), ("--address 127.0.0.0/8", NOT_AUTHORIZED)]
     {
@@ -120,9 +112,7 @@ fn bans_end_connections_until_they_are_lifted_or_expire() {
 
 #[test]
 fn connection_limit_changes_at_run_time() {
-    let dir = Workdir::new();
-    configure(&dir, 1, "allow_anonymous = true");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) = start_node(&[], "allow_anonymous = true");
     dir.succeed("limits set connections_per_address_max 1 --config 1.toml");
     let mut first = Client::connect(address, v3("a"));
     assert!(!is_admitted(address, "b"));
@@ -134,9 +124,7 @@ fn connection_limit_changes_at_run_time() {
 
 #[test]
 fn lifting_a_rate_limit_resumes_a_throttled_client() {
-    let dir = Workdir::new();
-    configure(&dir, 1, "allow_anonymous = true");
-    let (mut node, address) = dir.serve_node(1);
+    let (dir, mut node, address) = start_node(&[], "allow_anonymous = true");
     let mut sensor = Client::connect(address, v3("a"));
     dir.succeed("limits set bytes_per_second_max 1 --config 1.toml");
     node.expect_log("an admin request succeeded");
@@ -150,10 +138,7 @@ fn lifting_a_rate_limit_resumes_a_throttled_client() {
 
 #[test]
 fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
-    let dir = Workdir::new();
-    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
-    configure(&dir, 1, "");
-    let (mut node, address) = dir.serve_node(1);
+    let (dir, mut node, address) = start_node(&[("alice", "one")], "");
     dir.succeed("acl add allow all lab/# --yes --config 1.toml");
     for client in ["logger", "display"] {
         resume(address, client, ("alice", "one")).subscribe_and_leave("lab/#");
@@ -183,12 +168,7 @@ fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
 
 #[test]
 fn deleting_the_sessions_of_a_user_counts_the_groups_that_end_with_them() {
-    let dir = Workdir::new();
-    for user in ["alice", "bob"] {
-        dir.succeed_with_input(&format!("passwd --stdin passwords-1 {user}"), "one");
-    }
-    configure(&dir, 1, "");
-    let (_node, address) = dir.serve_node(1);
+    let (dir, _node, address) = start_node(&[("alice", "one"), ("bob", "one")], "");
     let join = |client: &str, user, groups: &[&str]| {
         let mut member = resume(address, client, (user, "one"));
         for group in groups {
