@@ -3,7 +3,6 @@
 use super::dir_with_users;
 use std::fs;
 use std::net::SocketAddr;
-use std::process::Command;
 use tests::installed::{are_installed, skip};
 use tests::{Cluster, Process, Workdir, run, run_with_input, succeed};
 use x509_parser::oid_registry::{OID_PKCS1_RSAENCRYPTION, OID_PKCS1_SHA256WITHRSA};
@@ -27,17 +26,14 @@ fn with_openssl_ca(key: &str) -> Option<Workdir> {
     Some(dir)
 }
 
-fn openssl(dir: &Workdir, arguments: &str) -> Command {
-    dir.program("openssl", arguments)
+fn openssl(dir: &Workdir, arguments: &str) {
+    succeed(&mut dir.program("openssl", arguments));
 }
 
 /// Issues `NAME.crt` with the OpenSSL commands that are commonly used, and returns its X.509 version.
 fn issue(dir: &Workdir, name: &str, key: &str, signing: &str) -> X509Version {
-    succeed(&mut openssl(
-        dir,
-        &format!("req -new -newkey {key} -nodes -keyout {name}.key -subj /CN={name} -out csr"),
-    ));
-    succeed(&mut openssl(dir, &format!("x509 -req -in csr -out {name}.crt {signing}")));
+    openssl(dir, &format!("req -new -newkey {key} -nodes -keyout {name}.key -subj /CN={name} -out csr"));
+    openssl(dir, &format!("x509 -req -in csr -out {name}.crt {signing}"));
     let text = fs::read(dir.path(&format!("{name}.crt"))).expect("issued");
     parse_x509_pem(&text).expect("PEM").1.parse_x509().expect("a certificate").version()
 }
@@ -48,13 +44,18 @@ fn serve_tls(dir: &Workdir, options: &str) -> (Process, SocketAddr) {
     (node, address)
 }
 
+/// Starts a node with a bridge to `address` that has further `options`, and waits until it logs `expected`.
+#[track_caller]
+fn expect_bridge_log(address: SocketAddr, options: &str, expected: &str) {
+    let branch = Workdir::new();
+    let config = format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\n{options}");
+    branch.serve(&config).0.expect_log(expected);
+}
+
 /// Sends `input` with OpenSSL's client, and returns the response.
 fn exchange(dir: &Workdir, address: SocketAddr, options: &str, input: &[u8]) -> String {
-    let mut client = openssl(
-        dir,
-        &format!("s_client -quiet -verify_return_error -CAfile ca.crt -connect {address} {options}"),
-    );
-    run_with_input(&mut client, input).stdout
+    let line = format!("s_client -quiet -verify_return_error -CAfile ca.crt -connect {address} {options}");
+    run_with_input(&mut dir.program("openssl", &line), input).stdout
 }
 
 fn connects(dir: &Workdir, address: SocketAddr, options: &str) -> bool {
@@ -70,11 +71,8 @@ fn logs_in(dir: &Workdir, address: SocketAddr, name: &str, options: &str) -> boo
 fn listener_tables_accept_version_1_and_need_a_common_name_only_for_the_user() {
     let Some(dir) = with_openssl_ca(EC) else { return };
     assert_eq!(issue(&dir, "lamp", EC, BY_CA), X509Version::V1);
-    succeed(&mut openssl(
-        &dir,
-        &format!("req -new -newkey {EC} -nodes -keyout fleet.key -subj /O=lab -out csr"),
-    ));
-    succeed(&mut openssl(&dir, &format!("x509 -req -in csr -out fleet.crt {BY_CA}")));
+    openssl(&dir, &format!("req -new -newkey {EC} -nodes -keyout fleet.key -subj /O=lab -out csr"));
+    openssl(&dir, &format!("x509 -req -in csr -out fleet.crt {BY_CA}"));
     let table = TLS.replace("[tls]", "[[listener]]") + "protocol = 'mqtts'\nclient_ca = 'ca.crt'\n";
     let (mut node, named) = serve_tls(
         &dir,
@@ -119,26 +117,21 @@ fn version_1_certificates_serve_a_listener_and_a_bridge() {
         ("other.crt", "broker", "not signed by the configured CA"),
     ] {
         let [ca, certificate, key] = [ca, "branch.crt", "branch.key"].map(|name| dir.path(name));
-        let branch = Workdir::new();
-        let (mut node, _) = branch.serve(&format!(
-            "[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nserver_name = '{name}'\n\
-             ca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}"
-        ));
-        node.expect_log(expected);
+        let options =
+            format!("server_name = '{name}'\nca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}");
+        expect_bridge_log(address, &options, expected);
     }
 }
 
 #[test]
 fn a_bridge_accepts_a_self_signed_certificate_as_its_ca() {
     let Some(dir) = are_installed(&["openssl"]).then(Workdir::new) else { return };
-    succeed(&mut openssl(
+    openssl(
         &dir,
         &format!("req -x509 -newkey {EC} -nodes -keyout broker.key -subj /CN=127.0.0.1 -out broker.crt"),
-    ));
-    let ((_central, address), ca, branch) = (serve_tls(&dir, TLS), dir.path("broker.crt"), Workdir::new());
-    let (mut node, _) = branch
-        .serve(&format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {ca:?}"));
-    node.expect_log("the bridge is connected");
+    );
+    let (_central, address) = serve_tls(&dir, TLS);
+    expect_bridge_log(address, &format!("ca = {:?}", dir.path("broker.crt")), "the bridge is connected");
 }
 
 #[test]
@@ -194,7 +187,7 @@ fn ca_file_trusts_neither_devices_nor_expired_cas_nor_what_they_issued() {
         for version in ["", "-extfile device"] {
             issue(&dir, "device", EC, &format!("-CA {issuer}.crt -CAkey {issuer}.key {version}"));
             assert_eq!(logs_in(&dir, address, "device", ""), is_admitted, "{issuer} {version}");
-            let openssl = run(&mut openssl(&dir, "verify -CAfile bundle.crt device.crt")).stdout;
+            let openssl = run(&mut dir.program("openssl", "verify -CAfile bundle.crt device.crt")).stdout;
             assert_eq!(openssl.contains("device.crt: OK"), is_admitted, "OpenSSL: {issuer} {version}");
         }
     }
@@ -261,18 +254,14 @@ fn p521_ca_signs_remote_brokers_and_crls() {
     issue_root(&dir, "ca", &p521);
     dir.write("extensions", "subjectAltName = IP:127.0.0.1");
     issue(&dir, "broker", EC, &format!("{BY_CA} -sha512 -extfile extensions"));
-    let ((central, address), file, other) = (serve_tls(&dir, TLS), dir.path("ca.crt"), Workdir::new());
-    let bridge = format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {file:?}");
-    other.serve(&bridge).0.expect_log("the bridge is connected");
+    let (central, address) = serve_tls(&dir, TLS);
+    expect_bridge_log(address, &format!("ca = {:?}", dir.path("ca.crt")), "the bridge is connected");
     central.kill();
 
     dir.write("q.toml", format!("listen = []\n{TLS}client_ca = 'ca.crt'"));
     dir.write("index", "");
     dir.write("ca.cnf", "[ca]\ndefault_ca = own\n[own]\ndatabase = index\ndefault_md = sha512\n");
-    succeed(&mut openssl(
-        &dir,
-        "ca -config ca.cnf -gencrl -crldays 99 -cert ca.crt -keyfile ca.key -out ca.crl",
-    ));
+    openssl(&dir, "ca -config ca.cnf -gencrl -crldays 99 -cert ca.crt -keyfile ca.key -out ca.crl");
     let report = dir.succeed("check q.toml");
     assert!(!report.contains("no configured CA verifies") && !report.contains("unsupported"), "{report}");
     issue_root(&dir, "ca", &p521);
@@ -339,11 +328,9 @@ fn path_length_of_a_root_binds_devices_bridges_and_members() {
         node.kill();
 
         let below = TLS.replace("broker", "below");
-        let ((_central, address), file, other) = (serve_tls(&dir, &below), dir.path(ca), Workdir::new());
-        let (mut node, _) = other.serve(&format!(
-            "[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {file:?}"
-        ));
-        node.expect_log(if is_admitted { "the bridge is connected" } else { CAUSE });
+        let (_central, address) = serve_tls(&dir, &below);
+        let expected = if is_admitted { "the bridge is connected" } else { CAUSE };
+        expect_bridge_log(address, &format!("ca = {:?}", dir.path(ca)), expected);
 
         Cluster::builder(1).dir(&dir).config(&below).cluster_options(&format!("ca = '{ca}'")).build();
         let checked = dir.run("check 1.toml");
