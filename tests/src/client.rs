@@ -1,10 +1,11 @@
 //! A blocking MQTT client that exposes every packet, and acknowledges a message only when told to.
 
 use crate::{TIMEOUT, poll_until};
+use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{
     Ack, ConnAck, Connect, Disconnect, Publish, Subscribe, SubscribeFilter, SubscribeProperties,
-    SubscriptionOptions, Unsubscribe,
+    SubscriptionOptions, Unsubscribe, Will,
 };
 use broker_core::codec::{DecodeError, Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
@@ -32,6 +33,13 @@ pub fn v5(client_id: &str) -> Connect {
 pub fn qos1(topic: &str, payload: impl AsRef<[u8]>) -> Publish {
     let payload = Bytes::copy_from_slice(payload.as_ref());
     Publish { qos: QoS::AtLeastOnce, id: Some(PACKET_ID), ..Publish::new(topic, payload) }
+}
+
+/// A QoS 1 will message that is not retained.
+pub fn will(topic: &str, payload: &'static str) -> Will {
+    let topic = TopicName::parse(topic.into()).expect("the topic is valid");
+    let properties = Default::default();
+    Will { qos: QoS::AtLeastOnce, retain: false, topic, payload: payload.into(), properties }
 }
 
 /// A successful acknowledgement.
@@ -290,12 +298,12 @@ impl Client {
     /// Takes all deliveries that precede the response to a ping. The client must be [`Client::buffered`].
     pub fn received_so_far(&mut self) -> Vec<Packet> {
         self.ping();
-        self.take_buffered()
+        mem::take(&mut self.inbox).into()
     }
 
-    /// Takes the deliveries that arrived during earlier requests.
-    pub fn take_buffered(&mut self) -> Vec<Packet> {
-        mem::take(&mut self.inbox).into()
+    /// Takes the deliveries that arrived during earlier requests, which must all be PUBLISH packets.
+    pub fn take_buffered(&mut self) -> Vec<Publish> {
+        (0..self.inbox.len()).map(|_| self.next_message()).collect()
     }
 
     /// Subscribes to all `filters` in one packet, and returns the SUBACK code of each.
@@ -444,6 +452,20 @@ impl Client {
         let message = self.next_message();
         self.try_acknowledge(&message).expect("the connection is open");
         message
+    }
+
+    /// Like [`Client::take_message`], and first answers the PUBREL packets of earlier QoS 2 deliveries.
+    #[track_caller]
+    pub fn take_message_after_releases(&mut self) -> Publish {
+        loop {
+            match self.receive() {
+                Packet::PubRel(release) => self.send(Packet::PubComp(ack(release.id))),
+                other => {
+                    self.inbox.push_front(other);
+                    return self.take_message();
+                }
+            }
+        }
     }
 
     /// Sends PUBREC for a QoS 2 delivery, and waits for PUBREL.

@@ -36,7 +36,7 @@ pub use binaries::{bench_binary, binary_under_test, chaos_binary, quorate_binary
 pub use broker::TestBroker;
 pub use client::{
     Client, ConnectExt, Endpoint, PACKET_ID, ack, connack, dial, is_admitted, is_connection_lost,
-    is_unavailable, qos1, read_retained, return_code, v3, v5,
+    is_unavailable, qos1, read_retained, return_code, v3, v5, will,
 };
 pub use cluster::{Cluster, ClusterBuilder};
 pub use process::{FinishedProcess, Process, ProcessOutput, run, run_with_input, send_signal, succeed};

@@ -1,8 +1,6 @@
 //! Each architecture on real processes: a message that one node accepts reaches the clients of another, even
 //! if either node is killed meanwhile.
 
-use broker_core::codec::Packet;
-use broker_core::codec::packet::Publish;
 use chaos_scenarios::check::architectures;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -84,11 +82,8 @@ fn await_route(writer: &mut Client, reader: &mut Client) -> BTreeSet<String> {
 
 /// Acknowledges all messages that have arrived so far, and returns their topics.
 fn take_topics(reader: &mut Client) -> BTreeSet<String> {
-    let take = |packet| {
-        let Packet::Publish(message) = packet else { panic!("unexpected {packet:?}") };
-        message
-    };
-    let messages: Vec<Publish> = reader.received_so_far().into_iter().map(take).collect();
+    reader.ping();
+    let messages = reader.take_buffered();
     messages.iter().for_each(|message| reader.try_acknowledge(message).expect("the connection is open"));
     messages.iter().map(|message| message.topic.to_string()).collect()
 }

@@ -87,16 +87,8 @@ fn resume_at_another_node(mut cluster: Cluster) {
     );
     assert!(resumed.get("1").is_none_or(|(dup, _)| *dup), "{resumed:?}");
     publish(&mut publisher, 7, QoS::AtLeastOnce);
-    loop {
-        match subscriber.receive() {
-            Packet::Publish(publish) => {
-                assert_eq!(payload(&publish), "7", "a message was delivered twice on one connection");
-                break;
-            }
-            Packet::PubRel(release) => subscriber.send(Packet::PubComp(ack(release.id))),
-            other => panic!("{other:?} was not expected"),
-        }
-    }
+    let next = subscriber.take_message_after_releases();
+    assert_eq!(payload(&next), "7", "a message was delivered twice on one connection");
 }
 
 #[test]

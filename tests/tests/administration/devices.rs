@@ -1,13 +1,14 @@
 //! Finds broken devices with `quorate devices`, `topics` and `trace`, also after failures of nodes.
 
 use super::{ADMIN, get, start};
-use broker_core::TopicName;
+use broker_core::codec::Packet;
 use broker_core::codec::packet::{Connect, Will};
-use broker_core::codec::{Packet, QoS};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use tests::{Client, Cluster, ConnectExt as _, Workdir, eventually, http, poll_until, qos1, return_code, v3};
+use tests::{
+    Client, Cluster, ConnectExt as _, Workdir, eventually, http, poll_until, qos1, return_code, v3, will,
+};
 
 const PASSWORD: &str = "correct-horse";
 const CONFIG: &str = "password_file = 'passwords'\n[limits]\npacket_bytes_max = 2000\n\
@@ -205,10 +206,8 @@ fn a_deletion_is_no_reading() {
     listener.subscribe("lab/freezer");
     assert_eq!(listener.take_message().payload, "-80");
     nodes.succeed("retained delete lab/freezer --yes --config 1.toml");
-    let topic = TopicName::parse("lab/freezer".into()).expect("valid");
-    let properties = Default::default();
-    let will = Will { qos: QoS::AtLeastOnce, retain: true, topic, payload: "".into(), properties };
-    drop(connect(Connect { will: Some(will), ..v3("operator") }));
+    let deletion = Will { retain: true, ..will("lab/freezer", "") };
+    drop(connect(Connect { will: Some(deletion), ..v3("operator") }));
     freezer.publish_retained("lab/freezer", "");
     freezer.publish_retained("lab/unused", "");
     (0..3).for_each(|_| assert_eq!(listener.take_message().payload, ""));

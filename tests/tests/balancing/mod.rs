@@ -3,14 +3,13 @@
 mod device;
 mod graceful_disconnect;
 
-use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use device::{TestDevice, durable};
 use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent};
 use serde_json::{Value, json};
 use std::iter;
-use tests::{Client, Cluster, FinishedProcess, TIMEOUT, poll_until, qos1, v5};
+use tests::{Client, Cluster, FinishedProcess, TIMEOUT, poll_until, qos1, v5, will};
 
 /// Starts three nodes, with `options` in their `[balancing]` sections.
 fn start(options: &str) -> Cluster {
@@ -78,10 +77,8 @@ fn command_moves_only_clients_that_lose_nothing_and_only_to_ready_nodes() {
     poll_until(|| client_counts(&cluster), |clients| clients.len() == 2);
     let durable_v5 = |id| durable(Version::V5, id);
     let with_will = |id, delay_s| {
-        let topic = TopicName::parse("will".into()).expect("a topic");
         let properties = WillProperties { delay_s, ..WillProperties::default() };
-        let will = Will { qos: QoS::AtLeastOnce, retain: false, topic, payload: "gone".into(), properties };
-        Connect { will: Some(will), ..durable_v5(id) }
+        Connect { will: Some(Will { properties, ..will("will", "gone") }), ..durable_v5(id) }
     };
     let mut pinned = [
         durable_v5("dev-subscribes-qos0"),

@@ -1,11 +1,10 @@
 //! Unusual client identifiers and user names, and the state topic of a mosquitto bridge.
 
 use super::{dir_with_users, login, retain, subscribe};
-use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
-use broker_core::codec::packet::{Connect, QoS, Will};
+use broker_core::codec::packet::{Connect, Will};
 use tests::installed::are_installed;
-use tests::{Client, connack, free_address, v5};
+use tests::{Client, connack, free_address, v5, will};
 
 /// Options with a password file, and rules of the form `USER ACCESS FILTER`.
 fn with_rules(rules: &[[&str; 3]]) -> String {
@@ -20,15 +19,7 @@ fn state_topic(client_id: &str) -> String {
 }
 
 fn with_will(connect: Connect, topic: &str) -> Connect {
-    let topic = TopicName::parse(topic.into()).expect("valid");
-    let will = Will {
-        topic,
-        payload: "0".into(),
-        qos: QoS::AtLeastOnce,
-        retain: true,
-        properties: Default::default(),
-    };
-    Connect { will: Some(will), ..connect }
+    Connect { will: Some(Will { retain: true, ..will(topic, "0") }), ..connect }
 }
 
 #[test]

@@ -7,9 +7,9 @@ use super::installation::{HASH, MosquittoInstallation, assert_has};
 use super::{accept_bridge, connect, subscribe};
 use broker_core::codec::Version::{V3, V5};
 use broker_core::codec::packet::{
-    Disconnect, PayloadFormat, Publish, PublishExtras, PublishProperties, SubscriptionOptions,
+    PayloadFormat, Publish, PublishExtras, PublishProperties, SubscriptionOptions,
 };
-use broker_core::codec::{Packet, QoS, ReasonCode};
+use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use broker_core::internal::backup::mosquitto::{ConversionOptions, Database, write_backup};
 use broker_core::time::WallTime;
@@ -235,8 +235,7 @@ fn qos0_stays_queued_and_is_still_queued_after_the_import() {
     let mosquitto = install.start_mosquitto();
     let mut logger = join("logger");
     assert!(subscribe(&mut logger, "lab/#", QoS::AtLeastOnce));
-    logger.send(Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION)));
-    logger.await_close();
+    logger.disconnect();
     measure("before");
     mosquitto.stop();
 

@@ -50,9 +50,5 @@ fn accepted_topics<T: FromIterator<String>>(client: &mut Client, topics: &[&str]
 
 /// The topics of the messages that have arrived during the client's requests.
 fn received_topics(client: &mut Client) -> BTreeSet<String> {
-    let topic = |packet| match packet {
-        Packet::Publish(message) => message.topic.to_string(),
-        other => panic!("unexpected {other:?}"),
-    };
-    client.take_buffered().into_iter().map(topic).collect()
+    client.take_buffered().iter().map(|message| message.topic.to_string()).collect()
 }
