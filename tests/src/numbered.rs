@@ -41,25 +41,20 @@ impl NumberedPublisher {
     }
 
     /// Connects to `address`, and publishes until `continues` returns false. Then publishes the last message,
-    /// and waits for all acknowledgements. Calls `acknowledged` for each message.
+    /// and waits for all acknowledgements.
     ///
     /// # Errors
     /// If the connection ends, or the broker violates the protocol.
-    pub fn run(
-        &mut self,
-        address: SocketAddr,
-        continues: impl FnMut() -> bool,
-        acknowledged: impl FnMut(),
-    ) -> io::Result<()> {
-        block_on(self.resume(self.session().at(address), Duration::ZERO, continues, acknowledged))
+    pub fn run(&mut self, address: SocketAddr, continues: impl FnMut() -> bool) -> io::Result<()> {
+        block_on(self.resume(self.session().at(address), Duration::ZERO, continues, || {}))
     }
 
     pub(crate) fn session(&self) -> Session {
         Session::new(self.version, self.topic, false)
     }
 
-    /// Like [`NumberedPublisher::run`], with an `interval` between the messages. It can be repeated after a
-    /// failure.
+    /// Like [`NumberedPublisher::run`], with an `interval` between the messages. Calls `acknowledged` for
+    /// each message. It can be repeated after a failure.
     pub(crate) async fn resume(
         &mut self,
         session: &mut Session,
@@ -111,21 +106,31 @@ impl NumberedPublisher {
         self.sent
     }
 
-    /// Asserts that all messages are acknowledged, and that `subscriber` has no [`violations`].
+    /// Describes the losses, duplicates and reorderings among the `received` numbers.
+    pub fn violations(&self, received: &[u64]) -> Vec<String> {
+        violations(self.qos, self.sent, &self.acknowledged, received)
+    }
+
+    /// Asserts that all messages are acknowledged.
+    pub fn assert_acknowledged(&self) {
+        assert_eq!(
+            self.acknowledged.len() as u64,
+            self.sent,
+            "some messages are still unacknowledged at the end"
+        );
+    }
+
+    /// Asserts that all messages are acknowledged, and that `subscriber` has no violations.
     pub fn assert_delivered(&self, subscriber: &NumberedSubscriber) {
-        let found = violations(self.qos, self.sent(), &self.acknowledged, subscriber.received(self.topic));
+        let found = self.violations(subscriber.received(self.topic));
         assert!(
             found.is_empty(),
             "{} to {}, {} sent: {found:#?}",
             self.topic,
             subscriber.client_id,
-            self.sent()
+            self.sent
         );
-        assert_eq!(
-            self.acknowledged.len() as u64,
-            self.sent(),
-            "some messages are still unacknowledged at the end"
-        );
+        self.assert_acknowledged();
     }
 }
 
@@ -152,20 +157,20 @@ impl NumberedSubscriber {
     }
 
     /// Resumes the session at `address`, and receives until `publishers` publishers have sent their last
-    /// message. Calls `received` for each message.
+    /// message.
     ///
     /// # Errors
     /// If the connection ends, or the broker violates the protocol.
-    pub fn run(&mut self, address: SocketAddr, publishers: usize, received: impl FnMut()) -> io::Result<()> {
-        block_on(self.resume(self.session().at(address), publishers, TIMEOUT, received))
+    pub fn run(&mut self, address: SocketAddr, publishers: usize) -> io::Result<()> {
+        block_on(self.resume(self.session().at(address), publishers, TIMEOUT, || {}))
     }
 
     pub(crate) fn session(&self) -> Session {
         Session::new(self.version, self.client_id, true)
     }
 
-    /// Like [`NumberedSubscriber::run`], with the longest wait for a message. It can be repeated after a
-    /// failure.
+    /// Like [`NumberedSubscriber::run`], with the longest wait for a message. Calls `received` for each
+    /// message. It can be repeated after a failure.
     pub(crate) async fn resume(
         &mut self,
         session: &mut Session,
@@ -247,7 +252,7 @@ impl Session {
 
 /// Describes the violations in `received`: an acknowledged number is missing, a number was never sent, first
 /// arrivals are out of order \[MQTT-4.6.0-2, -3\], or a QoS 2 number is duplicated. \[MQTT-4.3.3\]
-pub fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &[u64]) -> Vec<String> {
+fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &[u64]) -> Vec<String> {
     let mut found = Vec::new();
     let mut sequence = SequenceTracker::default();
     for &number in received {

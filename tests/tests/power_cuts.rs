@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
-use tests::numbered::{NumberedSubscriber, violations};
+use tests::numbered::NumberedSubscriber;
 use tests::workload::{PublisherSpec, Workload, WorkloadOutcome};
 use tests::{binary_under_test, eventually, number_from_env, succeed};
 
@@ -72,7 +72,7 @@ fn async_durability_loses_acknowledged_messages() {
     let publisher = &outcome.publishers[0];
     let (absent, _) = outcome.subscribers.last().expect("the absent subscriber is the last one");
     let received = absent.received(publisher.topic());
-    let found = violations(publisher.qos(), publisher.sent(), publisher.acknowledged(), received);
+    let found = publisher.violations(received);
     let lost = found.iter().filter(|violation| violation.contains("never received")).count();
     println!("control: {lost} of {} messages were lost", publisher.sent());
     assert!(lost > 0, "the cuts have discarded no acknowledged message");
@@ -129,7 +129,7 @@ impl PowerCutCluster {
             self.inject(cut, &workload);
         }
         let mut outcome = workload.finish();
-        absent.run(self.addresses[0], sources.len(), || {}).expect("the absent subscriber gets its queue");
+        absent.run(self.addresses[0], sources.len()).expect("the absent subscriber gets its queue");
         outcome.subscribers.push((absent, sources));
         outcome
     }

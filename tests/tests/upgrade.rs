@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tests::numbered::{NumberedPublisher, NumberedSubscriber, violations};
+use tests::numbered::{NumberedPublisher, NumberedSubscriber};
 use tests::workload::{PublisherSpec, SubscriberSpec, Workload, WorkloadOutcome};
 use tests::{Cluster, Workdir, binary_under_test, eventually, number_from_env};
 
@@ -124,7 +124,7 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> UpgradeReport {
     [report.published, report.received] =
         [published, received].map(|pauses| pauses.iter().copied().max().unwrap_or_default());
     let mut worker = NumberedSubscriber::subscribe(cluster.address(1), Version::V5, "new worker", &[GROUP]);
-    worker.run(cluster.address(1), PUBLISHERS.len(), || {}).expect("the backlog of the group arrives");
+    worker.run(cluster.address(1), PUBLISHERS.len()).expect("the backlog of the group arrives");
     for publisher in &publishers {
         check(publisher, worker.received(publisher.topic()), "the group", &mut report);
         for node in cluster.nodes() {
@@ -235,13 +235,9 @@ fn check(publisher: &NumberedPublisher, received: &[u64], receiver: &str, report
     if publisher.qos() == QoS::ExactlyOnce {
         report.duplicated += received.len() - once.len();
     }
-    let found = violations(publisher.qos(), publisher.sent(), publisher.acknowledged(), received);
+    let found = publisher.violations(received);
     report.violations.extend(
         found.into_iter().map(|violation| format!("{} to {receiver}: {violation}", publisher.topic())),
     );
-    assert_eq!(
-        publisher.acknowledged().len() as u64,
-        publisher.sent(),
-        "some messages are still unacknowledged at the end"
-    );
+    publisher.assert_acknowledged();
 }

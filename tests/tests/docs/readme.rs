@@ -73,7 +73,7 @@ fn one_node_speaks_every_version_of_mqtt() {
 /// Publishes the numbers below `count` and an end marker, and waits for all acknowledgements.
 fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
     let (mut publisher, mut numbers) = (NumberedPublisher::new(Version::V5, topic, qos), 0..count);
-    publisher.run(address, || numbers.next().is_some(), || {}).expect("every message is acknowledged");
+    publisher.run(address, || numbers.next().is_some()).expect("every message is acknowledged");
     assert_eq!(publisher.acknowledged().len() as u64, count);
 }
 
@@ -91,7 +91,7 @@ fn any_two_of_three_disks_hold_every_acknowledged_message() {
 
         let others: Vec<u8> = cluster.nodes().filter(|node| *node != absent).collect();
         cluster.start_nodes(&others);
-        subscriber.run(cluster.address(others[0]), topics.len(), || {}).expect("all messages arrive");
+        subscriber.run(cluster.address(others[0]), topics.len()).expect("all messages arrive");
         for topic in topics {
             assert_eq!(subscriber.received(topic), Vec::from_iter(0..COUNT), "without node {absent}");
         }
@@ -113,7 +113,7 @@ fn a_queue_keeps_as_many_messages_as_the_readme_says() {
     publish(broker.address(), "lab/kept", QoS::AtLeastOnce, 0);
 
     let broker = broker.crash_and_restart();
-    subscriber.run(broker.address(), 1, || {}).expect("the queue is delivered");
+    subscriber.run(broker.address(), 1).expect("the queue is delivered");
     assert!(subscriber.received("lab/kept").iter().copied().eq(0..count), "a queued message is missing");
 }
 
