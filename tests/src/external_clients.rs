@@ -1,4 +1,4 @@
-//! Real MQTT clients: mosquitto's, and Python's paho-mqtt.
+//! Real MQTT clients: mosquitto's, MQTT.js, and Python's paho-mqtt.
 //!
 //! Where they are not installed their tests are [skipped](crate::installed).
 
@@ -26,6 +26,19 @@ pub fn python_with_paho() -> Option<PathBuf> {
         skip("no Python with paho-mqtt 2 is installed");
     }
     found
+}
+
+/// A Node.js command that finds Debian's modules.
+pub fn node_js() -> Command {
+    let mut command = Command::new("node");
+    command.env("NODE_PATH", "/usr/share/nodejs");
+    command
+}
+
+/// Whether MQTT.js is installed.
+pub fn have_mqtt_js() -> bool {
+    let loaded = node_js().args(["-e", "require('mqtt')"]).output();
+    loaded.is_ok_and(|output| output.status.success()) || skip("MQTT.js is not installed")
 }
 
 /// Publishes with `mosquitto_pub`.

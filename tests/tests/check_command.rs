@@ -4,6 +4,7 @@
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tests::sources::entries;
@@ -52,8 +53,7 @@ fn store_a_message(serve: &mut Command) {
 }
 
 /// A `[cluster]` table for a single member.
-fn cluster() -> String {
-    let address = free_address();
+pub(crate) fn only_member(address: SocketAddr) -> String {
     format!(
         "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\n\
          members = [{{ node = 1, address = '{address}' }}]\n"
@@ -93,7 +93,7 @@ fn check_reads_the_data() {
     store_a_message(&mut dir.command(SERVE_FILE));
     assert!(check(&dir).status.success());
 
-    dir.write("q.toml", format!("{BASE}{}", cluster()));
+    dir.write("q.toml", format!("{BASE}{}", only_member(free_address())));
     both_refuse(&dir, "cannot be used by a cluster member");
 
     dir.write("q.toml", BASE);
@@ -110,7 +110,7 @@ fn check_reads_the_data() {
 
 #[test]
 fn check_works_beside_a_running_member() {
-    let config = format!("{BASE}{}", cluster());
+    let config = format!("{BASE}{}", only_member(free_address()));
     let dir = Workdir::with_config(&config);
 
     let mut node = dir.start(SERVE_FILE);
@@ -153,7 +153,7 @@ fn check_rejects_certificates_that_peers_would_reject() {
     };
     let (ours, foreign) = (authority(), authority());
     let tls = "[tls]\nlisten = []\ncertificate = 'node.crt'\nkey = 'node.key'\n";
-    let dir = Workdir::with_config(&format!("{BASE}{tls}{}ca = 'ca.crt'\n", cluster()));
+    let dir = Workdir::with_config(&format!("{BASE}{tls}{}ca = 'ca.crt'\n", only_member(free_address())));
 
     dir.write("ca.crt", ours.pem());
     for (issuer, name, usages, is_expired, expected) in [

@@ -1,13 +1,13 @@
 //! Tests that a failing command prints one error message, exits with a non-zero status, and neither
 //! loses nor overwrites data.
 
+use crate::check_command::only_member;
 use broker_core::ids::NodeId;
 use broker_core::wal::{DataDirId, Wal, WalOptions, WalRecord};
 use bytes::Bytes;
 use real_runtime::FileDisk;
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use tests::sources::{entries, file_name, files_with_prefix};
 use tests::{
@@ -26,14 +26,6 @@ fn refusal_of_data(dir: &Workdir) -> String {
     let error = dir.run(SERVE).error(1).to_owned();
     assert!(contents(&dir.path("data")) == before, "the data directory was modified: {error}");
     error
-}
-
-/// The configuration of a cluster's only member.
-fn only_member(address: SocketAddr) -> String {
-    format!(
-        "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\n\
-         members = [{{ node = 1, address = '{address}' }}]"
-    )
 }
 
 /// The contents of every file in the data directory.

@@ -3,8 +3,8 @@
 
 use broker_core::codec::QoS;
 use broker_core::codec::packet::Publish;
+use quorate_loadgen::proc_stats;
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::SocketAddr;
 use tests::installed::skip_on_this_system;
 use tests::{Client, Cluster, Workdir, qos1, v5};
@@ -76,8 +76,6 @@ fn assert_peak_memory(pid: u32) {
     if !cfg!(target_os = "linux") {
         return skip_on_this_system("the check of peak memory needs Linux's /proc");
     }
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is running");
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-    let peak_kib: u64 = peak.expect("/proc reports the peak memory").trim().parse().expect("a number");
+    let peak_kib = proc_stats::peak(pid).expect("the process is running") >> 10;
     assert!(peak_kib <= MEMORY_KIB_MAX, "the peak is {peak_kib} KiB, but the limit is {MEMORY_KIB_MAX} KiB");
 }

@@ -2,28 +2,20 @@
 
 use std::path::Path;
 use std::process::Command;
-use tests::installed::{are_installed, runs, skip};
-use tests::{Process, TestBroker, succeed};
-
-/// The directory of Debian's Node modules.
-const MODULES: &str = "/usr/share/nodejs";
+use tests::external_clients::{have_mqtt_js, node_js};
+use tests::installed::are_installed;
+use tests::{Process, TestBroker, run, succeed};
 
 #[test]
 fn mqtt_js_receives_a_publish_pipelined_after_its_subscribe() {
-    let node = |arguments: &[&str]| {
-        let mut command = Command::new("node");
-        command.env("NODE_PATH", MODULES).args(arguments);
-        Process::start(&mut command).finish()
-    };
-    if !runs("node", &["--version"]) || !node(&["-e", "require('mqtt')"]).status.success() {
-        skip("MQTT.js is not installed");
+    if !have_mqtt_js() {
         return;
     }
     let broker = TestBroker::start();
     let (host, port) = (broker.address().ip().to_string(), broker.address().port().to_string());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/mqttjs.js").display().to_string();
     for version in ["3", "4", "5"] {
-        let finished = node(&[&script, &host, &port, version]);
+        let finished = run(node_js().args([&script, &host, &port, version]));
         assert_eq!(finished.lines.last().map(String::as_str), Some("ok"), "version {version}: {finished:?}");
     }
 }
