@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 /// Tracks the resource usage of a set of processes from `start` to `stop`.
 #[derive(Debug)]
-pub struct ResourceMeter<'a> {
-    processes: &'a [u32],
+pub struct ResourceMeter {
+    processes: Vec<u32>,
     started: Instant,
     cpu: Duration,
     own_cpu: Duration,
@@ -26,14 +26,14 @@ pub struct ResourceUsage {
     pub memory_bytes: u64,
 }
 
-impl<'a> ResourceMeter<'a> {
+impl ResourceMeter {
     /// Starts measuring.
     ///
     /// # Errors
     /// If one of the processes does not exist.
-    pub fn start(processes: &'a [u32]) -> Result<Self, Failure> {
+    pub fn start(processes: &[u32]) -> Result<Self, Failure> {
         let mut meter = ResourceMeter {
-            processes,
+            processes: processes.to_vec(),
             started: Instant::now(),
             cpu: total_cpu(processes)?,
             own_cpu: own_cpu(),
@@ -58,7 +58,7 @@ impl<'a> ResourceMeter<'a> {
     /// # Errors
     /// If one of the processes has exited.
     pub fn cpu_us_per_message(self, messages: u64) -> Result<f64, Failure> {
-        Ok(total_cpu(self.processes)?.saturating_sub(self.cpu).as_secs_f64() * 1e6 / messages as f64)
+        Ok(total_cpu(&self.processes)?.saturating_sub(self.cpu).as_secs_f64() * 1e6 / messages as f64)
     }
 
     /// Returns the broker's usage for `messages` deliveries (`None` if no process IDs were given),
@@ -70,7 +70,7 @@ impl<'a> ResourceMeter<'a> {
         self.sample_memory()?;
         let time = self.started.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
         let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;
-        let cpu = total_cpu(self.processes)?.saturating_sub(self.cpu);
+        let cpu = total_cpu(&self.processes)?.saturating_sub(self.cpu);
         let usage = (!self.processes.is_empty()).then(|| ResourceUsage {
             cpu_percent: percent(cpu),
             cpu_us_per_message: (messages > 0).then(|| cpu.as_secs_f64() * 1e6 / messages as f64),

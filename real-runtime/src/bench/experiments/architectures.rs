@@ -55,8 +55,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 /// node.
 async fn measure(nodes: &Brokers, case: LoadCase, deliveries: u64) -> Result<(f64, f64), Failure> {
     let load = prepare_load(nodes, case).await.map_err(|error| failed("connect the clients", error))?;
-    let processes = nodes.pids();
-    let meter = ResourceMeter::start(&processes)?;
+    let meter = ResourceMeter::start(&nodes.pids())?;
     let delivered = load.run(deliveries).await.map_err(|error| failed("deliver all messages", error))?;
     Ok((meter.cpu_us_per_message(delivered)?, nodes.largest(resident)? as f64))
 }

@@ -94,8 +94,7 @@ fn cpu(runtime: &LocalRuntime, cost: &WorkloadCost, deliveries: u64) -> Result<f
     let broker = cost.kind.start()?;
     runtime.block_on(async {
         let load = prepare(cost, broker.endpoint()).await?;
-        let processes = [broker.pid()];
-        let meter = ResourceMeter::start(&processes)?;
+        let meter = ResourceMeter::start(&[broker.pid()])?;
         let delivered = load.run(deliveries).await.map_err(|error| failed(&action(cost), error))?;
         meter.cpu_us_per_message(delivered)
     })

@@ -63,8 +63,7 @@ fn measure(node: &Brokers) -> Result<[f64; 4], Failure> {
     let mut topics =
         topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect the clients", error))?;
     deliver(&mut topics, WARM_UP)?;
-    let processes = [node.pid()];
-    let (started, meter) = (Instant::now(), ResourceMeter::start(&processes)?);
+    let (started, meter) = (Instant::now(), ResourceMeter::start(&[node.pid()])?);
     let delivered = deliver(&mut topics, MEASUREMENT_TIME)? as u64;
     let per_second = delivered as f64 / started.elapsed().as_secs_f64();
     let (broker, own_cpu_percent) = meter.stop(delivered)?;

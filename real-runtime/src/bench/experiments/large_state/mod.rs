@@ -96,8 +96,7 @@ async fn measure(count: usize, messages: usize) -> Result<[String; COLUMNS.len()
     let mut nodes = nodes::start(count, messages)?;
     wait_until_serving(&nodes).await.map_err(context("start the nodes"))?;
     fill(nodes.endpoint(), messages).await.map_err(context("store the messages"))?;
-    let processes = nodes.pids();
-    let meter = ResourceMeter::start(&processes)?;
+    let meter = ResourceMeter::start(&nodes.pids())?;
     fill::publish_matched(nodes.endpoint(), messages, MATCHED_PUBLISHES).await.map_err(context("publish"))?;
     let publish_cpu_us = meter.cpu_us_per_message(MATCHED_PUBLISHES as u64)?;
     let (resident, disk) = (nodes.largest(proc_stats::resident)?, nodes.disk()?);

@@ -91,8 +91,7 @@ async fn measure(
     let discarding = if is_recorder_first { None } else { Some(discard().await?) };
     let started = Instant::now();
     recorder.start_all().map_err(failure)?;
-    let processes = [recorder.pid()];
-    let meter = ResourceMeter::start(&processes)?;
+    let meter = ResourceMeter::start(&[recorder.pid()])?;
     await_rows(&database, load.messages.into()).await.map_err(context("record the queue"))?;
     Ok(DrainMeasurement {
         recording: started.elapsed(),
