@@ -1,7 +1,6 @@
 //! Renders benchmark results as a self-contained HTML page without scripts.
 
 use super::table::{self, grouped};
-use crate::plan::Workload;
 use crate::results::BrokerComparison;
 use crate::run::stats::histogram;
 use quorate_common::chart::{Axis, DisplayMedium, Panel, Point, Series, SeriesShape, svg};
@@ -112,9 +111,10 @@ fn throughput(comparison: &BrokerComparison) -> Panel {
     });
     let lines: Vec<Series> = lines.collect();
     let max = lines.iter().flat_map(|line| &line.points).map(|point| point.y).fold(0.0, f64::max);
-    let title = match comparison.plan.workload {
-        Workload::Connect | Workload::Idle => "connections per second",
-        _ => "messages per second",
+    let title = if comparison.plan.workload.only_connects() {
+        "connections per second"
+    } else {
+        "messages per second"
     };
     Panel {
         title: title.to_owned(),

@@ -261,17 +261,19 @@ async fn publish(
         // read in large batches.
         tokio::task::yield_now().await;
         while unacknowledged + BATCH > UNACKNOWLEDGED_MAX {
-            client.receive(&mut packets).await?;
-            unacknowledged -=
-                packets.drain(..).filter(|packet| matches!(packet, Packet::PubAck(_))).count() as u64;
+            unacknowledged -= receive_acknowledgements(&mut client, &mut packets).await?;
         }
     }
     while unacknowledged > 0 {
-        client.receive(&mut packets).await?;
-        unacknowledged -=
-            packets.drain(..).filter(|packet| matches!(packet, Packet::PubAck(_))).count() as u64;
+        unacknowledged -= receive_acknowledgements(&mut client, &mut packets).await?;
     }
     Ok(client)
+}
+
+/// Reads once into the empty buffer `packets`, and returns the number of PUBACK packets.
+async fn receive_acknowledgements(client: &mut BenchClient, packets: &mut Vec<Packet>) -> io::Result<u64> {
+    client.receive(packets).await?;
+    Ok(packets.drain(..).filter(|packet| matches!(packet, Packet::PubAck(_))).count() as u64)
 }
 
 /// Connects the publishers of `case` to the first node and its subscribers to the last, and waits

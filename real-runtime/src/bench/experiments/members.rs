@@ -5,16 +5,14 @@ use super::brokers::{Brokers, disk_usage};
 use super::fixed_load::{LoadCase, prepare_load};
 use super::{MIB, Options, failed};
 use broker_core::codec::QoS;
+use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
-use quorate_process::Node;
-use std::cell::Cell;
 use std::convert::Infallible;
+use std::pin::pin;
 
 use std::io;
-use std::path::PathBuf;
-use std::rc::Rc;
 use std::time::Duration;
 use tokio::runtime::LocalRuntime;
 
@@ -56,23 +54,21 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 /// the peak disk usage of any data directory, in bytes.
 async fn load(nodes: &Brokers, deliveries: u64) -> io::Result<(u64, u64)> {
     let load = prepare_load(nodes, CASE).await?;
-    let peak_disk = Rc::new(Cell::new(0));
-    let dirs = nodes.iter().map(Node::data_dir).collect();
-    let sampler = tokio::task::spawn_local(sample_disk_usage(dirs, peak_disk.clone()));
-    let delivered = load.with_payload(vec![b'x'; PAYLOAD_BYTES].into()).run(deliveries).await;
-    sampler.abort();
-    match sampler.await {
-        Ok(Err(error)) => Err(error),
-        Err(error) if !error.is_cancelled() => Err(io::Error::other(error)),
-        _ => Ok((delivered?, peak_disk.get())),
-    }
+    let load = load.with_payload(vec![b'x'; PAYLOAD_BYTES].into());
+    let mut peak_disk = 0;
+    let delivered =
+        match select(pin!(load.run(deliveries)), pin!(sample_disk_usage(nodes, &mut peak_disk))).await {
+            Either::Left((delivered, _)) => delivered?,
+            Either::Right((Err(error), _)) => return Err(error),
+        };
+    Ok((delivered, peak_disk))
 }
 
-/// Records the peak disk usage of any of `dirs` in `peak_disk`, until the task is aborted.
-async fn sample_disk_usage(dirs: Vec<PathBuf>, peak_disk: Rc<Cell<u64>>) -> io::Result<Infallible> {
+/// Records the peak disk usage of any node in `peak_disk`. Returns only if it cannot be read.
+async fn sample_disk_usage(nodes: &Brokers, peak_disk: &mut u64) -> io::Result<Infallible> {
     loop {
-        for dir in &dirs {
-            peak_disk.set(peak_disk.get().max(disk_usage(dir)?));
+        for node in nodes.iter() {
+            *peak_disk = disk_usage(&node.data_dir())?.max(*peak_disk);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
