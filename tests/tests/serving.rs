@@ -1,8 +1,7 @@
 //! End-to-end tests of `quorate serve`, from startup to shutdown.
 
 use broker_core::codec::Packet;
-use std::io;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 use tests::{

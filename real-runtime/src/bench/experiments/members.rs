@@ -10,9 +10,8 @@ use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
 use std::convert::Infallible;
-use std::pin::pin;
-
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::runtime::LocalRuntime;
 
