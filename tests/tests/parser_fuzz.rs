@@ -187,7 +187,8 @@ impl ParserFuzzer {
 /// The stored sample encodings of each type from `broker-core/tests/formats`, for all versions.
 fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     let mut kinds: BTreeMap<String, Vec<Vec<Bytes>>> = BTreeMap::new();
-    for file in ["9b8caab.txt", "level-2.txt", "level-3.txt", "level-4.txt", "level-5.txt"] {
+    let later = (2..=FeatureLevel::NEWEST.number()).map(|level| format!("level-{level}.txt"));
+    for file in ["9b8caab.txt".to_owned()].into_iter().chain(later) {
         let text =
             fs::read_to_string(root().join("broker-core/tests/formats").join(file)).expect("the file exists");
         for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {

@@ -76,7 +76,7 @@ fn bridges_and_clients_of_3_1_are_served() {
     ] {
         assert_eq!(count_lines(&timeline, line, ""), count, "{line}\n{timeline}");
     }
-    assert_eq!(count_lines(&timeline, "old < PUBLISH", "RETAIN\n"), 0);
+    assert_eq!(count_lines(&timeline, "old < PUBLISH", "id=1 RETAIN"), 0);
 }
 
 #[test]

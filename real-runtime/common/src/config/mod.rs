@@ -157,7 +157,7 @@ section! {
         pub audit_file: Option<PathBuf> = None,
         /// Whether clients may subscribe to filters wider than their `[[acl]]` rules allow. If
         /// true, they receive only the messages they may read, as in mosquitto. Otherwise such a
-        /// SUBSCRIBE is refused with 0x87 (v3.1.1: 0x80).
+        /// SUBSCRIBE is refused with 0x87 (v3.1.1: 0x80), as a wider shared subscription always is.
         pub wide_subscriptions: bool = false,
     }
     sections {
