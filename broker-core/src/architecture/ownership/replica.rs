@@ -392,7 +392,9 @@ impl ShardReplica {
             if proposed {
                 self.raise_level(turn);
             }
-            if proposed && self.clock.ends_outage() {
+            // The entry must follow the rise, or older data would get an entry that its level lacks.
+            let has_risen = self.leader.as_ref().is_some_and(|leader| leader.has_proposed_rise(&self.state));
+            if proposed && has_risen && self.clock.ends_outage() {
                 self.propose_downtime(DowntimeOp::Resume, at);
             }
         }

@@ -150,6 +150,11 @@ impl ShardLeader {
         has_ready || self.refused.is_over() || self.takeovers.has_ended() || self.unlogged.has_work()
     }
 
+    /// Whether the shard has reached [`FeatureLevel::OLDEST_SERVED`], or this leader has proposed that level.
+    pub(super) fn has_proposed_rise(&self, state: &ShardState) -> bool {
+        state.level().max(self.raised) >= FeatureLevel::OLDEST_SERVED
+    }
+
     /// Whether the first entry of the term is still to be proposed.
     pub(super) fn needs_first_entry(&self) -> bool {
         !self.proposed
