@@ -241,6 +241,8 @@ mod tests {
         let sizes: BTreeSet<usize> = all.iter().map(founders).collect();
         assert_eq!(sizes.into_iter().collect::<Vec<_>>(), [3, 4, 5, 6, 7]);
         let is_setting = |fault: &Fault| matches!(fault.kind, FaultKind::LowThreshold { .. });
-        assert!(all.iter().any(|scenario| scenario.faults.iter().all(is_setting)), "some seed has no fault");
+        // Few seeds draw none of the many faults, so this takes a larger sample.
+        let mut sample = (0..4_000).map(crate::generate::generator::cluster_scenario);
+        assert!(sample.any(|scenario| scenario.faults.iter().all(is_setting)), "every seed has a fault");
     }
 }
