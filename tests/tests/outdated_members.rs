@@ -7,7 +7,7 @@ use broker_core::FeatureLevel;
 use std::env;
 use std::path::Path;
 use tests::workload::Workload;
-use tests::{Client, Cluster, Workdir, binary_under_test, v5};
+use tests::{Client, Cluster, Workdir, binary_under_test, http, v5};
 
 /// The feature level of the outdated release.
 const OUTDATED_LEVEL: FeatureLevel = FeatureLevel::new(5);
@@ -55,6 +55,10 @@ fn upgrade_after_a_refusal(outdated: &Path, upgrade: impl FnOnce(&mut Cluster, &
     await_refusal(&mut cluster, 3);
     assert!(Client::try_connect(cluster.address(3), v5("probe")).is_err(), "node 3 must serve no client");
     workload.await_all_clients(Some(3));
+    for node in [1, 2] {
+        let response = http::request(cluster.http_address(node), "GET", "/ready", "", "");
+        assert_eq!(response.status(), 200, "a proxy must keep using node {node}: {}", response.text());
+    }
     cluster.stop(3);
 
     upgrade(&mut cluster, &workload);

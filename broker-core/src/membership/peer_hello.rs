@@ -41,8 +41,7 @@ pub struct FeatureLevels {
     pub oldest: FeatureLevel,
     /// The highest supported feature level.
     pub newest: FeatureLevel,
-    /// The level that the member requires of its peers: that of its copy of the cluster metadata, and at
-    /// least [`FeatureLevel::OLDEST_SERVED`].
+    /// The level in the member's copy of the cluster metadata.
     pub used: FeatureLevel,
 }
 

@@ -60,6 +60,8 @@ fn empty_members_refuse_an_older_one_and_found_no_cluster_beside_it() {
     assert_eq!(bed.count_events(is_leadership_change), 0);
     let refusers = reporters(&bed, |event| matches!(event, Event::PeerProgramTooOld { peer: NodeId(1), .. }));
     assert_eq!(refusers, [2, 3].into());
+    let is_told = |event: &Event| matches!(event, Event::ProgramTooOld { .. });
+    assert_eq!(bed.count_events(is_told), 0, "the cluster has committed no level that node 1 lacks");
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl OwnershipNode {
         let pending =
             self.peers.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
         for peer in pending.collect::<Vec<_>>() {
-            let levels = FeatureLevels::of(self.max_level, self.metadata.required_level());
+            let levels = FeatureLevels::of(self.max_level, self.metadata.level());
             let frame = Frame::Hello(self.peers.hello, levels).encode();
             turn.output(Output::SendPeer { peer, frame });
             let handshake = self.peers.handshakes.entry(peer).or_default();
@@ -73,8 +73,8 @@ impl OwnershipNode {
             turn.event(Event::PeerFrameRefused { peer });
             return;
         }
-        let required = self.metadata.required_level();
-        if !self.peers.check_peer_levels(peer, levels, required, turn) {
+        if !self.peers.check_peer_levels(peer, levels, &self.metadata, turn) {
+            let required = self.metadata.required_level();
             self.peers.handshakes.entry(peer).or_default().is_outdated = levels.newest < required;
             return;
         }
@@ -178,7 +178,7 @@ impl OwnershipNode {
         for (peer, newest) in outdated {
             self.peers.levels.remove(&peer);
             self.exclude(peer);
-            refuse_outdated(peer, newest, next.level(), turn);
+            refuse_outdated(peer, newest, next, turn);
         }
     }
 
@@ -218,20 +218,20 @@ impl OwnershipNode {
 
 impl PeerTable {
     /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
-    /// names the outdated side. An outdated peer is also sent `UnsupportedLevel` with the `used` level.
+    /// names the outdated side.
     fn check_peer_levels(
         &mut self,
         peer: NodeId,
         theirs: FeatureLevels,
-        used: FeatureLevel,
+        metadata: &ClusterMetadata,
         turn: &mut LoopTurn,
     ) -> bool {
         if theirs.used > self.max_level {
             turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
             return false;
         }
-        if !theirs.include(used) {
-            refuse_outdated(peer, theirs.newest, used, turn);
+        if !theirs.include(metadata.required_level()) {
+            refuse_outdated(peer, theirs.newest, metadata, turn);
             return false;
         }
         self.levels.insert(peer, theirs.newest);
@@ -251,8 +251,13 @@ impl PeerTable {
     }
 }
 
-/// Reports that `peer` supports feature levels only up to `newest`, and tells it the `used` level.
-fn refuse_outdated(peer: NodeId, newest: FeatureLevel, used: FeatureLevel, turn: &mut LoopTurn) {
-    turn.event(Event::PeerProgramTooOld { peer, level: used, newest });
-    turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
+/// Reports that `peer` supports feature levels only up to `newest`.
+///
+/// The peer is told only if the cluster has committed a higher level, because it then reports itself as broken
+/// until its next start. Before that, the older members may be the majority that still serves.
+fn refuse_outdated(peer: NodeId, newest: FeatureLevel, metadata: &ClusterMetadata, turn: &mut LoopTurn) {
+    turn.event(Event::PeerProgramTooOld { peer, level: metadata.required_level(), newest });
+    if metadata.level() > newest {
+        turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(metadata.level()).encode() });
+    }
 }
