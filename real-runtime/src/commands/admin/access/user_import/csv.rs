@@ -44,6 +44,10 @@ pub(super) fn decode(bytes: &[u8]) -> Result<DecodedText, &'static str> {
     if let [b'P', b'K', 3, 4, ..] | [0xD0, 0xCF, 0x11, 0xE0, ..] = bytes {
         return Err("the file is a workbook; save its sheet as \"CSV UTF-8\"");
     }
+    // A shell's `>>` appends 8-bit text, which would be read as other characters.
+    if utf16_encoding(bytes).is_some() && matches!(bytes, [.., 1..=u8::MAX, b'\n']) {
+        return Err("the file is UTF-16, but its last line is not; save all of it as \"CSV UTF-8\"");
+    }
     let eight_bit = if str::from_utf8(bytes).is_ok() { UTF_8 } else { WINDOWS_1252 };
     // A byte-order mark overrides the encoding.
     match utf16_encoding(bytes).unwrap_or(eight_bit).decode(bytes) {

@@ -46,6 +46,7 @@ fn doubtful_files_are_rejected_without_quoting_passwords() {
         ("", "is empty"),
         ("user\n", "no users"),
         ("PK\x03\x04", "workbook"),
+        ("u\0s\0e\0r\0\n\0a,hunter2\n", "its last line is not"),
         ("a,hunter2\nb,device\nc,d", "--no-header"),
         ("name,device\na,b", "--user-column"),
         ("user,Initial password\na,hunter2", "--password-column"),
