@@ -32,4 +32,4 @@ pub use process::{ChildProcess, check_success, describe_exit, output_text, succe
 pub use rustix::process::Signal;
 pub use serve::{cluster_table, node_config, serve};
 pub use status_line::StatusLine;
-pub use wall_clock::WallClock;
+pub use wall_clock::FakeClock;

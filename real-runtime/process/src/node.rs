@@ -4,7 +4,7 @@ use crate::disk::{DiskModel, DiskUsage, MountedDisk};
 use crate::output::log_to;
 use crate::process::{ChildProcess, failed};
 use crate::status_line::StatusLine;
-use crate::wall_clock::WallClock;
+use crate::wall_clock::FakeClock;
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -27,7 +27,7 @@ pub struct Node {
     data_dir: PathBuf,
     /// The stage at which the node serves clients.
     pub(crate) serving_stage: StartupStage,
-    clock: Option<WallClock>,
+    clock: Option<FakeClock>,
     disk: Option<MountedDisk>,
     process: Option<ChildProcess>,
     stage: StartupStage,
@@ -80,8 +80,8 @@ impl Node {
     }
 
     /// Gives the node's later processes and subcommands a wall clock of their own.
-    pub fn add_clock(&mut self) -> io::Result<WallClock> {
-        let clock = WallClock::new(self.config.with_extension("clock"))?;
+    pub fn add_clock(&mut self) -> io::Result<FakeClock> {
+        let clock = FakeClock::new(self.config.with_extension("clock"))?;
         clock.attach(&mut self.command);
         Ok(self.clock.insert(clock).clone())
     }
@@ -156,7 +156,7 @@ impl Node {
         let Some(mut process) = self.take_process() else { return Ok(()) };
         process.kill().map_err(|error| self.failed("kill", error))?;
         if self.clock.is_some() {
-            WallClock::clean_up_after(process.pid());
+            FakeClock::clean_up_after(process.pid());
         }
         Ok(())
     }

@@ -11,12 +11,12 @@ const LIBRARY: &str = "/usr/$LIB/faketime/libfaketimeMT.so.1";
 
 /// The wall clock of one machine. It can be stepped while its processes run.
 #[derive(Clone, Debug)]
-pub struct WallClock {
+pub struct FakeClock {
     /// The file that holds the offset.
     file: PathBuf,
 }
 
-impl WallClock {
+impl FakeClock {
     /// Whether libfaketime works on this host.
     pub fn is_available() -> bool {
         static AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
@@ -28,7 +28,7 @@ impl WallClock {
 
     /// Creates a clock without an offset, backed by `file`.
     pub fn new(file: PathBuf) -> io::Result<Self> {
-        let clock = WallClock { file };
+        let clock = FakeClock { file };
         clock.set_offset_ms(0).map(|()| clock)
     }
 
@@ -64,12 +64,12 @@ fn read_date(date: &mut Command) -> Option<SystemTime> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Command, WallClock, read_date};
+    use super::{Command, FakeClock, read_date};
 
     #[test]
     fn offset_shifts_the_clock_if_faketime_is_available() {
         let dir = tempfile::tempdir().unwrap();
-        let clock = WallClock::new(dir.path().join("wall")).unwrap();
+        let clock = FakeClock::new(dir.path().join("wall")).unwrap();
         let [before, after] = [-2, 3_650].map(|days| {
             let mut date = Command::new("date");
             clock.set_offset_ms(days * 86_400_000).unwrap();
@@ -77,6 +77,6 @@ mod tests {
             read_date(&mut date).expect("`date` prints seconds")
         });
         let days = after.duration_since(before).unwrap().as_secs() / 86_400;
-        assert_eq!(days, if WallClock::is_available() { 3_652 } else { 0 });
+        assert_eq!(days, if FakeClock::is_available() { 3_652 } else { 0 });
     }
 }

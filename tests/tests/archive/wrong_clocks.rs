@@ -1,6 +1,6 @@
 //! A wrong clock at one node costs no reading, whatever the retention and the deletions are.
 
-use quorate_process::{Cluster, WallClock};
+use quorate_process::{Cluster, FakeClock};
 use std::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 use tests::installed::report_skipped;
@@ -9,7 +9,7 @@ use tests::{Client, binary_under_test, eventually, run, succeed, v5};
 const DAY_MS: i64 = 86_400_000;
 
 /// Sets the offset, and waits for the host's next second, in which the node notices it.
-fn shift(clock: &WallClock, offset_ms: i64) {
+fn shift(clock: &FakeClock, offset_ms: i64) {
     clock.set_offset_ms(offset_ms).unwrap();
     let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
     let shifted_at = second();
@@ -18,7 +18,7 @@ fn shift(clock: &WallClock, offset_ms: i64) {
 
 #[test]
 fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
-    if !WallClock::is_available() {
+    if !FakeClock::is_available() {
         return report_skipped("libfaketime is not installed");
     }
     let mut nodes = Cluster::temporary(&binary_under_test()).unwrap();

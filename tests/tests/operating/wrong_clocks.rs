@@ -1,12 +1,12 @@
 //! Real nodes whose wall clocks are wrong or stepped. libfaketime shifts the clock of each process.
 
-use quorate_process::{WallClock, serve};
+use quorate_process::{FakeClock, serve};
 use tests::installed::are_installed;
 use tests::{Client, Cluster, Process, Workdir, eventually, qos1, v3, v5};
 
 /// Starts a node whose wall clock is wrong by `error_hours`.
-fn boot(dir: &Workdir, node: u8, error_hours: i64) -> (Process, WallClock) {
-    let clock = WallClock::new(dir.path(&format!("{node}.clock"))).expect("the directory is writable");
+fn boot(dir: &Workdir, node: u8, error_hours: i64) -> (Process, FakeClock) {
+    let clock = FakeClock::new(dir.path(&format!("{node}.clock"))).expect("the directory is writable");
     clock.set_offset_ms(error_hours * 3_600_000).expect("the directory is writable");
     let mut command = serve(dir.command(""), format!("{node}.toml"));
     clock.attach(&mut command);

@@ -91,7 +91,7 @@ impl Engine {
 fn host_supports(kind: &FaultKind) -> bool {
     match kind {
         FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. } => volume::can_mount(),
-        FaultKind::WallJump { .. } => quorate_process::WallClock::is_available(),
+        FaultKind::WallJump { .. } => quorate_process::FakeClock::is_available(),
         _ => true,
     }
 }

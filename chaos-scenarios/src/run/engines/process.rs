@@ -39,7 +39,7 @@ use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::{Net, TokioNet};
 use quorate_process::loopback::free_net;
-use quorate_process::{Cluster, WallClock};
+use quorate_process::{Cluster, FakeClock};
 use relay::LinkRelays;
 use sim::RunOutcome;
 use sim::scenario::{FaultKind, Scenario};
@@ -109,7 +109,7 @@ pub fn left_out() -> Vec<&'static str> {
     let disks = (!volume::can_mount())
         .then_some("disk-full and small-disk faults are skipped: mounting a tmpfs requires root");
     let clocks =
-        (!WallClock::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
+        (!FakeClock::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
     disks.into_iter().chain(clocks).collect()
 }
 

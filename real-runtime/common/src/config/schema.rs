@@ -36,12 +36,12 @@ pub(super) struct OptionDoc {
     pub(super) name: &'static str,
     /// The lines of the field's doc comment.
     pub(super) doc: &'static [&'static str],
-    pub(super) shown: ShownValue,
+    pub(super) shown: DocumentedValue,
 }
 
 /// The value that the documentation shows for an option.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum ShownValue {
+pub(super) enum DocumentedValue {
     /// The option's default value, serialized as TOML.
     Default,
     /// The option's default value, as TOML text that is shorter than the serialized form.
@@ -89,8 +89,8 @@ pub(super) fn description(doc: &[&str]) -> String {
 /// ```
 ///
 /// Either all fields have `= value`, which implements `Default`, or none has. `#[example]` and
-/// `#[shorthand]` select the [`ShownValue`]. The top level ends with a block `sections`, whose fields hold
-/// the other sections.
+/// `#[shorthand]` select the [`DocumentedValue`]. The top level ends with a block `sections`, whose fields
+/// hold the other sections.
 macro_rules! section {
     (
         name = $section:literal;
@@ -140,7 +140,7 @@ macro_rules! section {
 
         impl $crate::config::schema::HasSection for $name {
             const SECTION: $crate::config::schema::SectionDoc = {
-                use $crate::config::schema::{OptionDoc, SectionDoc, ShownValue};
+                use $crate::config::schema::{OptionDoc, SectionDoc, DocumentedValue};
                 SectionDoc {
                     name: $section,
                     doc: &[$($intro),+],
@@ -148,9 +148,9 @@ macro_rules! section {
                         name: $crate::config::schema::key_of(stringify!($field)),
                         doc: &[$($doc),+],
                         shown: [
-                            $(ShownValue::Example($example),)?
-                            $(ShownValue::Shorthand($shorthand),)?
-                            ShownValue::Default,
+                            $(DocumentedValue::Example($example),)?
+                            $(DocumentedValue::Shorthand($shorthand),)?
+                            DocumentedValue::Default,
                         ][0],
                     }),+],
                     is_repeated: false,
@@ -183,12 +183,12 @@ macro_rules! external_section {
         $(#[doc = $intro:literal])+
         $name:ident { $($(#[doc = $doc:literal])+ $field:ident,)+ }
     ) => {{
-        use $crate::config::schema::{OptionDoc, SectionDoc, ShownValue};
+        use $crate::config::schema::{OptionDoc, SectionDoc, DocumentedValue};
         const _: fn($name) = |$name { $($field: _),+ }| ();
         SectionDoc {
             name: $section,
             doc: &[$($intro),+],
-            options: &[$(OptionDoc { name: stringify!($field), doc: &[$($doc),+], shown: ShownValue::Default }),+],
+            options: &[$(OptionDoc { name: stringify!($field), doc: &[$($doc),+], shown: DocumentedValue::Default }),+],
             is_repeated: false,
         }
     }};

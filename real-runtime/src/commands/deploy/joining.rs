@@ -4,7 +4,7 @@ use super::cluster::{self, DeployedCluster};
 use super::host::RemoteHost;
 use super::lab::{HostReplacement, HostSpec};
 use super::program::ClusterBinaries;
-use super::{BinaryOptions, ClusterOptions, checks, outdated, warn};
+use super::{BinaryOptions, DeployedClusterArgs, checks, outdated, warn};
 use crate::commands::invite;
 use crate::commands::output::print_line;
 use crate::commands::prepare::DEFAULT_PORTS;
@@ -18,7 +18,7 @@ use quorate_common::error::Failure;
 #[command(after_help = "Example:\n  quorate add-host lab lab-4")]
 pub(crate) struct AddOptions {
     #[command(flatten)]
-    existing: ClusterOptions,
+    existing: DeployedClusterArgs,
     /// The new host, as for ssh; HOST=ADDRESS chooses the address for sensors and other nodes
     #[arg(value_name = "HOST")]
     host: HostSpec,
@@ -35,7 +35,7 @@ const REPLACE_HELP: &str = "\
 #[command(after_help = REPLACE_HELP)]
 pub(crate) struct ReplaceOptions {
     #[command(flatten)]
-    existing: ClusterOptions,
+    existing: DeployedClusterArgs,
     /// The failed host, by its SSH name or its address
     #[arg(value_name = "OLD")]
     old: HostSpec,
@@ -241,7 +241,7 @@ fn join(cluster: &mut DeployedCluster, host: &mut RemoteHost, options: &[&str]) 
 fn finish(
     cluster: &mut DeployedCluster,
     host: &mut RemoteHost,
-    existing: &ClusterOptions,
+    existing: &DeployedClusterArgs,
 ) -> Result<(), Failure> {
     cluster.lab.hosts.ssh.insert(host.address.to_string(), host.name().to_owned());
     cluster.lab.save()?;

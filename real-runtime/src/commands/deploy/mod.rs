@@ -54,7 +54,7 @@ struct BinaryOptions {
 
 /// The options of the commands for an existing cluster.
 #[derive(Args)]
-struct ClusterOptions {
+struct DeployedClusterArgs {
     /// The directory of `quorate deploy` or `quorate prepare`
     #[arg(value_name = "DIR")]
     folder: PathBuf,
@@ -70,7 +70,7 @@ struct ClusterOptions {
     confirmation: ConfirmFlag,
 }
 
-impl ClusterOptions {
+impl DeployedClusterArgs {
     fn lab(&self) -> Result<DeploymentDir, Failure> {
         DeploymentDir::open(&self.folder, &self.ssh)
     }

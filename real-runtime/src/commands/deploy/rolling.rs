@@ -4,7 +4,7 @@ use super::cluster::{DeployedCluster, DeployedMember};
 use super::host::RemoteHost;
 use super::program::{ClusterBinaries, StagedBinary};
 use super::session::{SessionError, StepOutcome};
-use super::{BinaryOptions, ClusterOptions, checks};
+use super::{BinaryOptions, DeployedClusterArgs, checks};
 use crate::commands::admin::render::table;
 use crate::commands::output::print_line;
 use clap::Args;
@@ -16,7 +16,7 @@ use quorate_common::noun::counted;
 #[command(after_help = "Example:\n  quorate upgrade lab")]
 pub(crate) struct UpgradeOptions {
     #[command(flatten)]
-    existing: ClusterOptions,
+    existing: DeployedClusterArgs,
     #[command(flatten)]
     binaries: BinaryOptions,
 }
@@ -26,11 +26,11 @@ pub(crate) struct UpgradeOptions {
 #[command(after_help = "Example:\n  quorate reboot lab")]
 pub(crate) struct RebootOptions {
     #[command(flatten)]
-    existing: ClusterOptions,
+    existing: DeployedClusterArgs,
 }
 
 /// Locks and checks all hosts. The members that are down come first, because no other one may stop.
-fn open(existing: &ClusterOptions) -> Result<(DeployedCluster, Vec<DeployedMember>), Failure> {
+fn open(existing: &DeployedClusterArgs) -> Result<(DeployedCluster, Vec<DeployedMember>), Failure> {
     let mut cluster = DeployedCluster::find(existing.lab()?, existing.access.sudo()?, None)?;
     cluster.lock_all(None)?;
     cluster.hosts.iter_mut().try_for_each(|host| checks::resources(host, checks::RESTART_KIB))?;
@@ -40,7 +40,7 @@ fn open(existing: &ClusterOptions) -> Result<(DeployedCluster, Vec<DeployedMembe
 }
 
 fn confirm(
-    existing: &ClusterOptions,
+    existing: &DeployedClusterArgs,
     cluster: &DeployedCluster,
     verb: &str,
     count: usize,

@@ -8,7 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use quorate_node::os::child::{ChildEvent, ChildEvents};
-use quorate_process::{Cluster, Signal, StatusLine, WallClock};
+use quorate_process::{Cluster, FakeClock, Signal, StatusLine};
 use sim::history::{DownReason, EventKind};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 use sim::scenario_driver::EngineCommand;
@@ -45,7 +45,7 @@ pub(super) struct ProcessNode {
     /// Whether the node is standalone, and so waits for no other members.
     pub(super) is_alone: bool,
     /// The node's wall clock, if the scenario changes it.
-    pub(super) wall: Option<WallClock>,
+    pub(super) wall: Option<FakeClock>,
     pub(super) state: ProcessNodeState,
 }
 

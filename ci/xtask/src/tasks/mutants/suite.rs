@@ -45,7 +45,7 @@ struct TestCase {
     args: Vec<String>,
 }
 
-struct TestBaseline {
+struct TestCoverage {
     test: TestCase,
     duration: Duration,
     /// The numbers of the mutants that the test reaches.
@@ -53,7 +53,7 @@ struct TestBaseline {
 }
 
 /// The tests with their baselines, the fastest first.
-pub(super) struct TestSuite(Vec<TestBaseline>);
+pub(super) struct TestSuite(Vec<TestCoverage>);
 
 /// The result of the suite for one mutant.
 pub(super) enum MutantVerdict {
@@ -74,8 +74,8 @@ impl TestSuite {
             let reached = output.stderr.lines().filter_map(|line| line.strip_prefix(REACHED_PREFIX));
             Ok((start.elapsed(), reached.map(str::to_owned).collect()))
         })?;
-        let baseline = |(test, (duration, reached))| TestBaseline { test, duration, reached };
-        let mut baselines: Vec<TestBaseline> = tests.into_iter().zip(results).map(baseline).collect();
+        let baseline = |(test, (duration, reached))| TestCoverage { test, duration, reached };
+        let mut baselines: Vec<TestCoverage> = tests.into_iter().zip(results).map(baseline).collect();
         baselines.sort_by_key(|baseline| baseline.duration);
         Ok(TestSuite(baselines))
     }
@@ -85,7 +85,7 @@ impl TestSuite {
     pub(super) fn judge(&self, mutant: &SourceChange) -> Result<MutantVerdict> {
         let is_switched = mutant.fate == BuildStrategy::Switched;
         let mut verdict = MutantVerdict::Unreached;
-        for TestBaseline { test, duration, reached } in &self.0 {
+        for TestCoverage { test, duration, reached } in &self.0 {
             if is_switched && !reached.contains(&mutant.number) {
                 continue;
             }
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn only_tests_that_reach_a_mutant_judge_it() {
-        let baseline = |script: &str, reached: &[&str]| TestBaseline {
+        let baseline = |script: &str, reached: &[&str]| TestCoverage {
             test: TestCase { program: "sh".into(), dir: "/".into(), args: vec!["-c".into(), script.into()] },
             duration: Duration::ZERO,
             reached: reached.iter().map(|&number| number.to_owned()).collect(),

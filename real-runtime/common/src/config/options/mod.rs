@@ -2,7 +2,7 @@
 //! `docs/reference/configuration.md` from them.
 
 use super::Config;
-use super::schema::{HasSection as _, OptionDoc, SectionDoc, ShownValue, description};
+use super::schema::{DocumentedValue, HasSection as _, OptionDoc, SectionDoc, description};
 use serde::Serialize;
 use toml::Table;
 
@@ -50,7 +50,7 @@ pub fn template() -> String {
         for option in section.options {
             out.push('\n');
             comment(&mut out, &description(option.doc));
-            let is_set = is_present && !matches!(option.shown, ShownValue::Example(_));
+            let is_set = is_present && !matches!(option.shown, DocumentedValue::Example(_));
             let value = shown_value(&defaults, section, option);
             out += &format!("{}{} = {value}\n", if is_set { "" } else { "# " }, option.name);
         }
@@ -75,7 +75,8 @@ pub fn markdown() -> String {
         let intro = description(section.doc);
         out += &format!("\n## {title}\n\n{intro}\n\n| option | default | meaning |\n|---|---|---|\n");
         for option in section.options {
-            let prefix = if matches!(option.shown, ShownValue::Example(_)) { "not set, e.g. " } else { "" };
+            let prefix =
+                if matches!(option.shown, DocumentedValue::Example(_)) { "not set, e.g. " } else { "" };
             let value = shown_value(&defaults, section, option);
             out += &format!("| `{}` | {prefix}`{value}` | {} |\n", option.name, description(option.doc));
         }
@@ -105,7 +106,7 @@ fn defaults() -> Table {
             text += &format!("{}\n", header(section));
         }
         for option in section.options {
-            if let ShownValue::Example(example) = option.shown {
+            if let DocumentedValue::Example(example) = option.shown {
                 text += &format!("{} = {example}\n", option.name);
             }
         }
@@ -126,9 +127,9 @@ fn to_table(config: &impl Serialize) -> Table {
 /// The option's default or example, in TOML.
 fn shown_value(defaults: &Table, section: &SectionDoc, option: &OptionDoc) -> String {
     match (option.shown, section.name) {
-        (ShownValue::Example(text) | ShownValue::Shorthand(text), _) => text.to_owned(),
-        (ShownValue::Default, "") => defaults[option.name].to_string(),
-        (ShownValue::Default, section) => {
+        (DocumentedValue::Example(text) | DocumentedValue::Shorthand(text), _) => text.to_owned(),
+        (DocumentedValue::Default, "") => defaults[option.name].to_string(),
+        (DocumentedValue::Default, section) => {
             let value = &defaults[section];
             value.get(0).unwrap_or(value)[option.name].to_string()
         }

@@ -136,9 +136,9 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[derive(Clone, Default)]
-    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
+    struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for LogBuffer {
+    impl Write for CapturedLog {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().expect("the mutex is not poisoned").write(bytes)
         }
@@ -150,7 +150,7 @@ mod tests {
 
     /// Runs `log` and returns the output that follows the timestamp.
     fn written(format: LogFormat, log: impl FnOnce()) -> String {
-        let buffer = LogBuffer::default();
+        let buffer = CapturedLog::default();
         let writer = buffer.clone();
         let is_json = Arc::new(AtomicBool::new(format == LogFormat::Json));
         let lines = layer().with_writer(move || writer.clone()).with_ansi(false);

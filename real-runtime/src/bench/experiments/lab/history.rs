@@ -1,6 +1,6 @@
 //! The observations of the lab's clients, and the injected faults. Times count from the start.
 
-use super::roster::{Client, ClientRoster, Topic};
+use super::roster::{Client, LabSpec, Topic};
 use broker_core::codec::QoS;
 use quorate_ledger::PresenceEvent;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub(super) enum DevicePayload {
 
 #[derive(Clone, Debug)]
 pub(super) struct LabHistory {
-    pub(super) roster: ClientRoster,
+    pub(super) roster: LabSpec,
     pub(super) stage: RunStage,
     pub(super) devices: Vec<DeviceHistory>,
     /// The clients that have been started and not powered off.
@@ -126,7 +126,7 @@ pub(super) struct ClientIncident {
 }
 
 impl LabHistory {
-    pub(super) fn new(roster: ClientRoster) -> Self {
+    pub(super) fn new(roster: LabSpec) -> Self {
         LabHistory {
             roster,
             stage: RunStage::Faults,

@@ -32,7 +32,7 @@ use quorate_common::error::Failure;
 use quorate_loadgen::client::BrokerRefusal;
 use quorate_loadgen::{BenchClient, EXTRA_FILES};
 use quorate_node::os::limits::open_files;
-use roster::{Client, ClientRoster, DeviceKind, LabWorkload, NODES, REMOTE_NODE};
+use roster::{Client, DeviceKind, LabSpec, LabWorkload, NODES, REMOTE_NODE};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -100,12 +100,12 @@ pub(super) async fn run(
     json: Option<&Path>,
 ) -> Result<String, Failure> {
     let work = async {
-        let roster = ClientRoster::new(LabWorkload::Full, devices);
+        let roster = LabSpec::new(LabWorkload::Full, devices);
         let accounts = create_accounts(roster).await?;
         if let Some(path) = json {
             eprintln!("measuring the basic workload for {}", path.display());
             let mut lab = LabRun::start(
-                ClientRoster::new(LabWorkload::Basic, devices),
+                LabSpec::new(LabWorkload::Basic, devices),
                 &accounts,
                 options.settle,
                 deadline,
@@ -120,7 +120,7 @@ pub(super) async fn run(
     Ok(generated_by(&format!("bench --lab {devices}")) + &table)
 }
 
-async fn create_accounts(roster: ClientRoster) -> Result<UserAccounts, Failure> {
+async fn create_accounts(roster: LabSpec) -> Result<UserAccounts, Failure> {
     let mut clients =
         [roster.subscribers(), roster.auditors(), vec![Client::Bridge, Client::Mirror]].concat();
     clients.extend((0..roster.devices).map(Client::Device));
@@ -137,7 +137,7 @@ async fn create_accounts(roster: ClientRoster) -> Result<UserAccounts, Failure> 
 
 impl LabRun {
     fn start(
-        roster: ClientRoster,
+        roster: LabSpec,
         accounts: &UserAccounts,
         settle: Duration,
         deadline: Duration,

@@ -85,15 +85,15 @@ pub(super) enum Topic {
 
 /// The size and the workload of a lab, from which all its clients follow.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ClientRoster {
+pub(super) struct LabSpec {
     pub(super) workload: LabWorkload,
     pub(super) devices: usize,
     pub(super) rooms: usize,
 }
 
-impl ClientRoster {
+impl LabSpec {
     pub(super) fn new(workload: LabWorkload, devices: usize) -> Self {
-        ClientRoster { workload, devices, rooms: devices.div_ceil(DEVICES_PER_ROOM).max(NODES) }
+        LabSpec { workload, devices, rooms: devices.div_ceil(DEVICES_PER_ROOM).max(NODES) }
     }
 
     pub(super) fn is_full(self) -> bool {

@@ -8,7 +8,7 @@ use crate::experiments::{failed, failure};
 use quorate_common::backup_directory;
 use quorate_common::error::Failure;
 use quorate_process::loopback::free_hosts;
-use quorate_process::{Node, Signal, WallClock};
+use quorate_process::{FakeClock, Node, Signal};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -31,13 +31,13 @@ pub(super) struct SoakSettings {
 /// The cluster, with its clocks, certificates and backups.
 pub(super) struct SoakCluster {
     pub(super) cluster: Brokers,
-    clocks: Vec<WallClock>,
+    clocks: Vec<FakeClock>,
     pub(super) calendar: Arc<SimulatedCalendar>,
 }
 
 impl SoakCluster {
     pub(super) async fn start(settings: &SoakSettings, password_hash: &str) -> Result<Self, Failure> {
-        if !WallClock::is_available() {
+        if !FakeClock::is_available() {
             return Err(failed("shift a clock", "libfaketime has no effect; install `faketime`"));
         }
         let mut cluster = Brokers::quorate(None)?;

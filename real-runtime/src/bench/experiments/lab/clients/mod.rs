@@ -6,7 +6,7 @@ mod receiving;
 mod sys_topics;
 
 use super::history::{ClientIncident, DevicePayload, LabHistory, LinkState, RunStage, SentMessage};
-use super::roster::{Client, ClientRoster, DeviceKind, NODES, Topic};
+use super::roster::{Client, DeviceKind, LabSpec, NODES, Topic};
 use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
@@ -36,7 +36,7 @@ const SLEEP_INTERVALS: u32 = 3;
 
 /// The state that all clients share.
 pub(super) struct ClientContext {
-    pub(super) roster: ClientRoster,
+    pub(super) roster: LabSpec,
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) history: RefCell<LabHistory>,
     /// The interval between a device's sensor readings, and between two PINGREQ packets.

@@ -3,7 +3,7 @@ use crate::experiments::lab::history::DevicePayload::{Offline, Online, Reading};
 use crate::experiments::lab::history::{
     ClientIncident, DevicePayload, FaultKind, FaultPeriod, LabHistory, LinkState, RunStage, SentMessage,
 };
-use crate::experiments::lab::roster::{Client, ClientRoster, LabWorkload, Topic, WEATHER_STATION};
+use crate::experiments::lab::roster::{Client, LabSpec, LabWorkload, Topic, WEATHER_STATION};
 use broker_core::codec::QoS;
 use quorate_ledger::PresenceEvent;
 use std::time::Duration;
@@ -30,7 +30,7 @@ fn incident(client: Client, node: usize, seconds: u64) -> ClientIncident {
 /// A correct run. The first node is down from 10 s to 30 s. Device 0 and the dashboard of its room fail over,
 /// and device 1 is powered off before its last reading is acknowledged.
 fn failover() -> LabHistory {
-    let mut history = LabHistory::new(ClientRoster { workload: LabWorkload::Basic, devices: 2, rooms: 2 });
+    let mut history = LabHistory::new(LabSpec { workload: LabWorkload::Basic, devices: 2, rooms: 2 });
     let message = |(topic, sent, acknowledged): (Topic, u64, Option<u64>)| SentMessage {
         topic,
         sent: at(sent),
@@ -211,7 +211,7 @@ fn findings_that_are_known_are_not_reported_again() {
 /// A run of the full workload in which `device` has published one reading at 20 s. Only the logger has
 /// received it, and not the `others`, whose sessions follow the logger's.
 fn one_reading(device: usize, others: &[Client]) -> LabHistory {
-    let mut history = LabHistory::new(ClientRoster::new(LabWorkload::Full, 30));
+    let mut history = LabHistory::new(LabSpec::new(LabWorkload::Full, 30));
     let acknowledged = (history.roster.qos(device, Topic::Reading) != QoS::AtMostOnce).then_some(at(20));
     history.devices[device].messages.push(SentMessage { topic: Topic::Reading, sent: at(20), acknowledged });
     for &client in [Client::Logger].iter().chain(others) {
