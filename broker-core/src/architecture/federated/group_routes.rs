@@ -55,7 +55,7 @@ impl FederatedNode {
         self.local_groups.advertised().keys().map(|group| group.as_str().into()).collect_btree()
     }
 
-    /// Merges the changes of filters and groups into plain filters, for a router.
+    /// Merges the changes of filters and groups into plain filters, for an extension.
     pub(super) fn merged_changes(
         &self,
         filters: Option<&FilterChanges>,

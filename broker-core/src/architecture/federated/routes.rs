@@ -60,14 +60,18 @@ impl FederatedNode {
                     .end_sessions(client_id, |session| self.local.shard_state().session(session).is_some());
             }
         }
-        let filters = local_filters.changes();
-        let groups = self.group_changes();
+        let mut filters = local_filters.changes();
+        let mut groups = self.group_changes();
         if filters.is_none() && groups.is_empty() {
             return;
         }
         if self.router.is_some() {
             let changes = self.merged_changes(filters.as_ref(), &groups);
             return self.router.iter_mut().for_each(|router| router.on_filters(None, false, changes.clone()));
+        }
+        if !self.supports_groups() {
+            filters = Some(self.merged_changes(filters.as_ref(), &groups));
+            groups.clear();
         }
         let frames = [
             (!groups.is_empty()).then(|| groups_frame(false, &groups).encode(&[])),
@@ -85,10 +89,14 @@ impl FederatedNode {
         let Some(local_filters) = self.local_filters.as_ref().filter(|_| self.router.is_none()) else {
             return;
         };
-        let begun = local_filters.advertised();
+        let mut begun = local_filters.advertised();
         // Advertise shared subscriptions first. After an upgrade, the filter list removes the non-shared
         // routes that stood in for them.
-        self.advertise_all_groups(peer, gateway);
+        if self.supports_groups() {
+            self.advertise_all_groups(peer, gateway);
+        } else {
+            begun.extend(self.group_filters());
+        }
         let frame = Frame::Filters { all: true, begun, ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
