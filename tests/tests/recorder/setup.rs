@@ -133,7 +133,7 @@ fn qos0_is_queued_without_an_upgrade_and_an_old_upgrade_gets_a_warning() {
     assert!(!dir.succeed("topics upgrade-qos0 --config q.toml").contains("lab/#"));
     dir.succeed("topics upgrade-qos0 lab/+ --config q.toml");
     let warnings = dir.run(SETUP).assert_success().stderr;
-    assert!(warnings.contains("`quorate topics upgrade-qos0 'lab/+' --remove`"), "{warnings}");
+    assert!(warnings.contains("`quorate topics upgrade-qos0 lab/+ --remove`"), "{warnings}");
     dir.succeed("topics upgrade-qos0 lab/+ --remove --config q.toml");
 
     let mut sensor = Client::connect(address, v3("sensor"));
