@@ -117,6 +117,8 @@ impl FeatureLevel {
     pub(crate) const UNRECORDED_COPIES: FeatureLevel = FeatureLevel::SEVENTH;
     /// A filter of the archive can shorten the retention of a wider one, and its retention outlasts its removal.
     pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
+    /// The archive's policy lists the imports, so that a copy notices the ones that it has missed.
+    pub const LISTED_IMPORTS: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
     /// delivered unless it is refused.

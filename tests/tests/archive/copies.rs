@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, return_code, v5};
 
-fn file_of(nodes: &Cluster, node: u8) -> PathBuf {
+pub(super) fn file_of(nodes: &Cluster, node: u8) -> PathBuf {
     let id = &nodes.json(&format!("archive --config {node}.toml"))["policy"]["id"];
     nodes.path(&format!("{node}/archive/archive-{}.db", id.as_str().expect("the cluster has an archive")))
 }
@@ -31,16 +31,7 @@ fn a_deleted_damaged_or_outdated_file_is_repaired_while_recording_goes_on() {
     fs::write(&second, bytes).unwrap();
     publish(&nodes, 1, 3_000..3_100, 100);
     nodes.start_nodes(&[2]);
-    // A query that meets the damage fails, and starts the repair.
-    eventually(|| {
-        let export = nodes.run("export --config 2.toml --format jsonl --raw");
-        assert!(
-            !export.status.success() || numbers(&export.stdout) == Vec::from_iter(0..3_100),
-            "{}",
-            export.stderr
-        );
-        export.status.success()
-    });
+    assert_eq!(exported(&nodes, 2), Vec::from_iter(0..3_100));
     await_copies(&nodes, 1, 3, 3_100);
 
     nodes.stop(3);

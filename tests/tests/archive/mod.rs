@@ -9,6 +9,8 @@ mod deletions;
 #[cfg(full_campaign)]
 mod downloads;
 #[cfg(full_campaign)]
+mod failover;
+#[cfg(full_campaign)]
 mod filling_disk;
 #[cfg(full_campaign)]
 mod lost_hosts;

@@ -74,6 +74,22 @@ fn a_recorders_database_is_imported_once() {
 }
 
 #[test]
+fn a_copy_that_has_missed_an_import_does_not_answer_without_it() {
+    let source = start(1, "");
+    publish(&source, 1, 0..100, 1);
+    source.succeed("export --config 1.toml -o old.db");
+    let mut nodes = start(3, "");
+    publish(&nodes, 1, 100..110, 1);
+    await_copies(&nodes, 1, 3, 10);
+
+    nodes.stop(3);
+    nodes.succeed(&format!("archive --config 1.toml import {}", source.path("old.db").display()));
+    nodes.start_nodes(&[3]);
+    assert_eq!(exported(&nodes, 3), Vec::from_iter(0..110));
+    await_copies(&nodes, 1, 3, 110);
+}
+
+#[test]
 fn queries_are_limited_and_an_interrupted_download_is_not_complete() {
     let mut nodes = start(1, "archive.queries_max = 1\nmonitoring.listen = ['{http}']");
     publish(&nodes, 1, 0..600, 50_000);

@@ -26,10 +26,53 @@ pub struct ArchivePolicy {
     pub removed_retentions: Vec<RetentionRule>,
     /// The deletions, which each copy carries out once.
     pub deletions: Vec<Deletion>,
+    /// The latest imports. The first one also covers the periods of all earlier ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub imports: Vec<ArchiveImport>,
     /// When the first filter took effect.
     pub started_ms: Option<i64>,
     /// The time from which the ages of readings are measured.
     pub retention_ms: i64,
+}
+
+/// A finished import. A copy that has not stored it has a gap in its period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveImport {
+    /// A random number.
+    pub id: u64,
+    /// The arrival times of its readings.
+    pub period: ArrivalPeriod,
+}
+
+/// The earliest and the latest arrival time of some readings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArrivalPeriod {
+    /// The earliest time.
+    pub from_ms: i64,
+    /// The latest time.
+    pub to_ms: i64,
+}
+
+impl ArrivalPeriod {
+    /// The shortest period that covers both.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        ArrivalPeriod { from_ms: self.from_ms.min(other.from_ms), to_ms: self.to_ms.max(other.to_ms) }
+    }
+}
+
+impl ArchivePolicy {
+    /// The length of [`ArchivePolicy::imports`] at most.
+    pub const IMPORTS_MAX: usize = 16;
+
+    /// Lists `import`. A copy that has missed an import which no longer fits has missed the next one too.
+    pub fn add_import(&mut self, import: ArchiveImport) {
+        self.imports.push(import);
+        if self.imports.len() > Self::IMPORTS_MAX {
+            let oldest = self.imports.remove(0);
+            self.imports[0].period = self.imports[0].period.union(oldest.period);
+        }
+    }
 }
 
 /// A filter of the archive.
@@ -189,6 +232,8 @@ pub enum GapReason {
     Damaged,
     /// Readings had expired on arrival, because a node's clock was wrong.
     WrongClock,
+    /// The copy has not stored the readings of an import.
+    MissedImport,
 }
 
 impl ArchiveGap {
@@ -407,14 +452,16 @@ pub struct ImportedPage {
     pub nodes: Vec<u32>,
 }
 
-/// The end of the import of a whole copy.
+/// The end of an import.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportCoverageRequest {
     /// The holders that have stored all its readings.
     pub nodes: Vec<u32>,
-    /// The periods that it lacks.
-    pub gaps: Vec<ArchiveGap>,
+    /// The arrival times of its readings, if it has any.
+    pub period: Option<ArrivalPeriod>,
+    /// If the file is a whole copy of an archive, the periods that it lacks.
+    pub gaps: Option<Vec<ArchiveGap>>,
     /// Whether the copy is from another data set, so that its gaps precede the start of this one.
     pub is_foreign: bool,
 }

@@ -16,6 +16,7 @@ pub fn cause(reason: GapReason) -> &'static str {
         GapReason::QueueFull => "the archive's queue was full",
         GapReason::DiskBudget => "the archive had reached its disk budget",
         GapReason::WrongClock => "readings were stamped by a wrong clock, and had expired on arrival",
+        GapReason::MissedImport => "the readings of an import are missing",
         GapReason::Damaged => "the archive's file was damaged",
     }
 }
@@ -51,7 +52,8 @@ pub(super) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap]) -> Vec<Archiv
     let common = |own: &ArchiveGap, other: &ArchiveGap| {
         let (from_ms, to_ms) = (own.from_ms.max(other.from_ms), own.to_ms.min(other.to_ms));
         // A copy that was absent knows nothing about the cause.
-        let was_absent = matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed);
+        let was_absent =
+            matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed | GapReason::MissedImport);
         let reason = match (own.reason, other.reason) {
             (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
             _ if was_absent && other.is_final => other.reason,

@@ -8,6 +8,7 @@ mod download;
 mod error;
 mod exclusions;
 mod gaps;
+mod imports;
 mod intact_rows;
 mod inventory;
 mod purge;

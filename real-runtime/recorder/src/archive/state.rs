@@ -14,6 +14,9 @@ pub(super) struct ArchiveState {
     pub(super) synced_ms: i64,
     /// The hashes of the deletions that have been carried out.
     pub(super) deleted: Vec<u64>,
+    /// The IDs of the latest imports for which the file has the rows, or a gap.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) imports: Vec<u64>,
     pub(super) queue: QueueState,
 }
 

@@ -322,6 +322,17 @@ impl Store {
         self.write(|_| Ok(()))
     }
 
+    /// Like [`Store::reconcile`], for another member's copy. The inherited gaps stay, because that copy may not have
+    /// inherited them yet.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn reconcile_with_member(&mut self, mut theirs: Vec<ArchiveGap>) -> Result<(), ArchiveError> {
+        let started_ms = self.policy.started_ms.unwrap_or(0);
+        theirs.extend(self.gaps.iter().filter(|gap| gap.is_final && gap.to_ms <= started_ms));
+        self.reconcile(Some(&theirs), false)
+    }
+
     /// Records the gaps of an imported copy of an earlier data set, up to the start of this one.
     ///
     /// # Errors

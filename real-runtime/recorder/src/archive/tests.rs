@@ -8,7 +8,9 @@ use broker_core::codec::QoS;
 use broker_core::ids::{Offset, PacketId, QueuePos, ShardId};
 use broker_core::internal::admin::Message;
 use broker_core::internal::archive::ArchiveDelivery;
-use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, Deletion, GapReason};
+use quorate_common::admin_types::archive::{
+    ArchiveFilter, ArchiveGap, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, GapReason,
+};
 use std::fs;
 use std::path::Path;
 
@@ -320,4 +322,42 @@ fn a_newer_file_is_refused_and_kept() {
     let before = fs::read(&path).unwrap();
     let error = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).err().unwrap();
     assert!(error.to_string().contains("upgrade Quorate") && fs::read(&path).unwrap() == before, "{error}");
+}
+
+#[test]
+fn a_file_has_one_gap_for_the_imports_that_it_has_missed_even_beyond_the_policys_list() {
+    let folder = tempfile::tempdir().unwrap();
+    let [stored, absent] = ["stored", "absent"].map(|name| folder.path().join(name));
+    drop(attach(&absent, 1, START_MS));
+    let (mut store, mut policy) = (attach(&stored, 2, START_MS), policy());
+    let missed = |store: &mut Store, policy: &ArchivePolicy| {
+        store.set_policy(policy).unwrap();
+        store.note_missed_imports().unwrap();
+        let gaps = store.inventory(true).gaps.into_iter().filter(|gap| gap.reason == GapReason::MissedImport);
+        Vec::from_iter(gaps.map(|gap| (gap.from_ms, gap.to_ms)))
+    };
+    for id in 0..100 {
+        store.finish_import(id).unwrap();
+        let period = ArrivalPeriod { from_ms: 10 * id as i64, to_ms: 10 * id as i64 + 9 };
+        policy.add_import(ArchiveImport { id, period });
+        assert_eq!(missed(&mut store, &policy), []);
+    }
+    assert_eq!(policy.imports.len(), ArchivePolicy::IMPORTS_MAX);
+
+    let mut returned = Store::open(&absent, SyncMode::Simulated).unwrap();
+    assert_eq!(missed(&mut returned, &policy), [(0, 999)]);
+    returned.reconcile(Some(&store.inventory(true).gaps), false).unwrap();
+    drop(returned);
+    assert_eq!(missed(&mut Store::open(&absent, SyncMode::Simulated).unwrap(), &policy), []);
+}
+
+#[test]
+fn an_inherited_gap_survives_a_comparison_with_a_copy_that_lacks_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, second] =
+        [1, 2].map(|node| attach(&folder.path().join(node.to_string()), node, START_MS));
+    let gap = ArchiveGap { from_ms: 10, to_ms: 20, reason: GapReason::Restored, is_final: true };
+    first.inherit_gaps(&[gap]).unwrap();
+    first.reconcile_with_member(second.inventory(true).gaps).unwrap();
+    assert!(first.inventory(true).gaps.contains(&gap));
 }

@@ -3,7 +3,7 @@
 use super::connection::{BackupConnection, undecodable};
 use crate::commands::admin::api::ApiClient;
 use quorate_common::admin_types::archive::{
-    ArchiveStatus, ImportCoverageRequest, ImportResult, ImportedPage,
+    ArchiveStatus, ArrivalPeriod, ImportCoverageRequest, ImportResult, ImportedPage,
 };
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
@@ -39,10 +39,13 @@ pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<Import
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
     let (mut connection, mut report) = (BackupConnection::new(api), ImportReport::default());
-    let (mut nodes, mut bytes) = (None::<Vec<u32>>, 0);
+    let (mut nodes, mut period, mut bytes) = (None::<Vec<u32>>, None, 0);
     let unfinished =
         |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));
     let ImportedFile { warnings, coverage } = source.read(&mut |rows| {
+        let arrivals =
+            rows.iter().map(|row| ArrivalPeriod { from_ms: row.arrived_ms, to_ms: row.arrived_ms });
+        period = arrivals.chain(period).reduce(ArrivalPeriod::union);
         let page = RowPage { rows, next: None }.encode();
         let response = connection.post("/archive/import", Some(&page)).map_err(unfinished)?;
         let stored: ImportedPage =
@@ -60,14 +63,8 @@ pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<Import
     report
         .warnings
         .extend(late.map(|it| format!("node {} fetches the readings later; see `quorate archive`", it.node)));
-    if let Some((id, gaps)) = coverage {
-        connection
-            .api
-            .post::<()>(
-                "/archive/coverage",
-                &ImportCoverageRequest { nodes, gaps, is_foreign: id != policy.id },
-            )
-            .map_err(unfinished)?;
-    }
+    let is_foreign = coverage.as_ref().is_some_and(|(id, _)| *id != policy.id);
+    let request = ImportCoverageRequest { nodes, period, gaps: coverage.map(|(_, gaps)| gaps), is_foreign };
+    connection.api.post::<()>("/archive/coverage", &request).map_err(unfinished)?;
     Ok(report)
 }

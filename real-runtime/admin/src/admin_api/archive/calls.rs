@@ -106,6 +106,9 @@ pub(in crate::admin_api) struct InventoryResponse {
     pub(super) is_complete: bool,
     /// Changes whenever the member opens its file again.
     pub(super) epoch: u64,
+    /// The imports that the inventory accounts for.
+    #[serde(default)]
+    pub(super) imports: Vec<u64>,
 }
 
 impl FetchInventory {
@@ -123,9 +126,14 @@ impl FetchInventory {
             }
             // The file may have been opened again since the barrier.
             let has_passed_barrier = has_passed_barrier && store.is_attached();
-            Ok((store.inventory(has_passed_barrier), has_passed_barrier, store.epoch()))
+            Ok((
+                store.inventory(has_passed_barrier),
+                has_passed_barrier,
+                store.epoch(),
+                store.imports().to_vec(),
+            ))
         };
-        let (mut inventory, has_passed_barrier, epoch) = server.write_archive(read).await?;
+        let (mut inventory, has_passed_barrier, epoch, imports) = server.write_archive(read).await?;
         let first_epoch = server.archive.copy.first_epoch.get().map_or_else(super::random_u64, Ok)?;
         server.archive.copy.first_epoch.set(Some(first_epoch));
         let epoch = first_epoch.wrapping_add(epoch);
@@ -140,7 +148,7 @@ impl FetchInventory {
             inventory.hours.clear();
         }
         let is_complete = server.copy_status().is_some_and(|status| status.problem.is_none());
-        Ok(InventoryResponse { inventory, has_passed_barrier, is_settled_equal, is_complete, epoch })
+        Ok(InventoryResponse { inventory, has_passed_barrier, is_settled_equal, is_complete, epoch, imports })
     }
 }
 
@@ -182,10 +190,13 @@ impl ImportRows {
     }
 }
 
-/// Tells a holder that it has imported all rows of a whole copy with these gaps.
+/// Tells a holder that it has stored all rows of an import.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct ImportCoverage {
-    pub(in crate::admin_api) gaps: Vec<ArchiveGap>,
+    /// The ID under which the policy will list the import.
+    pub(in crate::admin_api) id: Option<u64>,
+    /// The gaps of the imported file, if that is a whole copy.
+    pub(in crate::admin_api) gaps: Option<Vec<ArchiveGap>>,
     pub(in crate::admin_api) is_foreign: bool,
 }
 
@@ -193,9 +204,13 @@ impl ImportCoverage {
     async fn run(self, server: &ApiServer) -> Result<(), String> {
         // A new copy records its first gap only when it subscribes.
         barrier::pass(server, BARRIER_TIMEOUT).await?;
-        let apply = move |store: &mut Store| match self.is_foreign {
-            true => store.inherit_gaps(&self.gaps),
-            false => store.reconcile(Some(&self.gaps), false),
+        let apply = move |store: &mut Store| {
+            match self.gaps {
+                Some(gaps) if self.is_foreign => store.inherit_gaps(&gaps)?,
+                Some(gaps) => store.reconcile(Some(&gaps), false)?,
+                None => {}
+            }
+            self.id.map_or(Ok(()), |id| store.finish_import(id))
         };
         server.write_archive(apply).await
     }

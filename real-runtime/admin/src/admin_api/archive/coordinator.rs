@@ -147,7 +147,10 @@ pub(in crate::admin_api) fn new_policy(server: &ApiServer) -> ArchivePolicy {
 }
 
 /// Commits `change`, which runs again after a concurrent change.
-async fn update(server: &ApiServer, change: &dyn Fn(&mut Option<ArchivePolicy>)) -> Result<(), AdminError> {
+pub(in crate::admin_api) async fn update(
+    server: &ApiServer,
+    change: &dyn Fn(&mut Option<ArchivePolicy>),
+) -> Result<(), AdminError> {
     Node::update_settings(server.cluster.node(), |_, settings| {
         let before = archive::policy(settings);
         let mut after = before.clone();

@@ -52,6 +52,7 @@ impl ApiServer {
                 let budget = location.budget(usage, broker);
                 store.set_budget(budget.discard_bytes);
                 store.set_policy(&policy)?;
+                store.note_missed_imports()?;
                 // A former holder has no queue, and misses nothing.
                 store.set_stopped(budget.is_stopped && is_holder, now_ms)?;
                 let result = match job(store) {

@@ -4,7 +4,7 @@
 //!   queue ──► recording ──► copy ◄── repair ◄── other members
 //!             (barrier)      │ ▲──── maintenance
 //!                            ▼
-//!             routing ──► queries
+//!             routing ──► failover ──► queries
 //! ```
 //! The `coordinator` changes the policy, `backpressure` reports a full disk to the shards, and `health` derives the
 //! status and the alerts.
@@ -14,6 +14,7 @@ mod barrier;
 pub(super) mod calls;
 pub(super) mod coordinator;
 mod copy;
+pub(super) mod failover;
 mod health;
 mod maintenance;
 pub(super) mod queries;
@@ -133,7 +134,7 @@ pub(super) fn now_ms() -> i64 {
     clock::wall().as_millis() as i64
 }
 
-fn random_u64() -> Result<u64, String> {
+pub(super) fn random_u64() -> Result<u64, String> {
     let random = simulation::host().map_or_else(getrandom::u64, |host| Ok(host.random_u64()));
     random.map_err(|error| format!("cannot get a random number: {error}"))
 }

@@ -226,7 +226,7 @@ async fn start(server: &ApiServer, query: ArchiveQuery) -> Result<mpsc::Receiver
         .ok_or_else(|| QueryFailure::Unavailable("the node has no archive".to_owned()))?;
     let Ok(Ok(slot)) = timeout(QUEUE_TIMEOUT, queries.slots.clone().acquire_owned()).await else {
         return Err(QueryFailure::Busy(format!(
-            "the archive at node {} is busy with {queries_max} queries; try again later, use another node, or raise \
+            "the archive at node {} is busy with {queries_max} queries; try again later, or raise \
              `archive.queries_max`",
             server.cluster.own_id()
         )));
@@ -319,7 +319,7 @@ impl CancelQuery {
 }
 
 /// The output of a query at any member. Dropping it ends the query.
-pub(in crate::admin_api) struct QueryStream {
+pub(super) struct QueryStream {
     server: Rc<ApiServer>,
     source: QuerySource,
 }
@@ -330,7 +330,7 @@ enum QuerySource {
 }
 
 impl QueryStream {
-    pub(in crate::admin_api) async fn start(
+    pub(super) async fn start(
         server: Rc<ApiServer>,
         node: NodeId,
         query: ArchiveQuery,
@@ -345,7 +345,7 @@ impl QueryStream {
     }
 
     /// The next chunk. Only data is followed by another one.
-    pub(in crate::admin_api) async fn next(&mut self) -> QueryChunk {
+    pub(super) async fn next(&mut self) -> QueryChunk {
         let (node, read) = match &mut self.source {
             QuerySource::Own(chunks) => return receive(&self.server, chunks).await,
             QuerySource::Member(node, read) => (*node, read),

@@ -76,7 +76,7 @@ impl RepairState {
             let is_open = server.archive.copy.state().summary.gaps.iter().any(|gap| !gap.is_final);
             let (is_whole, is_holder) =
                 (is_open && !self.compared.contains(&member), policy.holders.contains(&member.0));
-            match self.compare(server, member, is_whole).await {
+            match self.compare(server, policy, member, is_whole).await {
                 Ok(is_equal) => differing.extend((!is_equal && is_holder).then_some(member)),
                 Err(error) if is_holder => result = Err(format!("node {member}: {error}")),
                 Err(_) => {}
@@ -91,7 +91,13 @@ impl RepairState {
 
     /// Fetches the differing hours: all if `is_whole`, and otherwise the settled ones. Returns whether the settled
     /// hours are then equal.
-    async fn compare(&mut self, server: &ApiServer, member: NodeId, is_whole: bool) -> Result<bool, String> {
+    async fn compare(
+        &mut self,
+        server: &ApiServer,
+        policy: &ArchivePolicy,
+        member: NodeId,
+        is_whole: bool,
+    ) -> Result<bool, String> {
         let settled_hours = (now_ms() - SETTLE_MS) / HOUR_MS;
         let settled = |inventory: &ArchiveInventory| {
             let hours =
@@ -101,6 +107,10 @@ impl RepairState {
         let own = server.write_archive(move |store| Ok(store.inventory(true))).await?;
         let request = FetchInventory { unless_settled: (!is_whole).then(|| (settled_hours, settled(&own))) };
         let theirs = server.cluster.call_one(member, &request, CALL_TIMEOUT).await?;
+        // Without the latest policy, the other copy has no gap for an import that it has missed.
+        if policy.imports.iter().any(|import| !theirs.imports.contains(&import.id)) {
+            return Err("it has not learned of the latest import".to_owned());
+        }
         let own = match theirs.inventory.hours.is_empty() {
             true => own,
             false => server.write_archive(|store| store.merge().map(|()| store.inventory(true))).await?,
@@ -163,7 +173,7 @@ impl RepairState {
         let gap_version = self.gap_version;
         server
             .write_archive(move |store| match Some(store.gap_version()) == gap_version {
-                true => store.reconcile(Some(&theirs), false),
+                true => store.reconcile_with_member(theirs),
                 false => Ok(()),
             })
             .await

@@ -107,6 +107,13 @@ pub(in crate::admin_api) async fn choose(server: &ApiServer, range: TimeRange) -
     }
 }
 
+/// Prepares the copy of `node`, and returns whether it responds and is complete in `range`.
+pub(super) async fn is_complete(server: &ApiServer, node: NodeId, range: TimeRange) -> bool {
+    let prepare = PrepareQuery { since_ms: range.since_ms, until_ms: range.until_ms };
+    let response = server.cluster.call_one(node, &prepare, CALL_TIMEOUT).await;
+    matches!(response, Ok(Some(CopyReadiness { has_lack: false, open_ms: 0, .. })))
+}
+
 async fn choose_now(server: &ApiServer, range: TimeRange) -> Result<ChosenCopy, String> {
     let (own, prepare) =
         (server.cluster.own_id(), PrepareQuery { since_ms: range.since_ms, until_ms: range.until_ms });

@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/archive/import", "Run a step of `quorate archive import`", handlers::archive::transfer::import)
             .bulk()
             .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
-        Route::new(Method::POST, "/archive/coverage", "Finish the import of a whole copy", handlers::archive::transfer::coverage),
+        Route::new(Method::POST, "/archive/coverage", "Finish an import", handlers::archive::transfer::coverage),
         Route::new(Method::GET, "/sessions", "List the sessions and the shared subscriptions", handlers::sessions::list),
         Route::new(Method::GET, "/session", "Get a session and its first queued messages", handlers::sessions::show),
         Route::new(Method::DELETE, "/session", "Delete a session and its queue, and disconnect its client", handlers::sessions::delete),

@@ -27,6 +27,7 @@ const CAUSES = {
   queue_full: "the archive's queue was full",
   wrong_clock: "readings were stamped by a wrong clock, and had expired on arrival",
   disk_budget: "the archive had reached its disk budget",
+  missed_import: "the readings of an import are missing",
   damaged: "the archive's file was damaged",
 };
 

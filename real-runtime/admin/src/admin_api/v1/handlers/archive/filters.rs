@@ -1,6 +1,7 @@
 //! The routes that add and remove the archive's filters, and so change its retention.
 
 use super::check_supported;
+use super::has_level;
 use super::policy::{change, check_filter, count};
 use crate::admin_api::archive::calls::CountExcluded;
 use crate::admin_api::archive::{coordinator, now_ms};
@@ -37,7 +38,7 @@ pub(in crate::admin_api::v1) async fn add(
     }
     Node::await_level_raise(call.node()).await;
     check_supported(&call)?;
-    let overrides_wider = has_retention_rules(&call);
+    let overrides_wider = has_level(&call, FeatureLevel::RETENTION_RULES);
     let new = ArchiveFilter { filter, keep_s, overrides_wider, added_ms: now_ms(), since_ms: None };
     let (current, empty) = (call.server.archive_policy(), coordinator::new_policy(&call.server));
     let slowest_ms = coordinator::slowest_clock_ms(&call.server).await;
@@ -120,7 +121,7 @@ pub(in crate::admin_api::v1) async fn remove(
         let index =
             index.ok_or_else(|| ApiError::not_found("`quorate archive` does not list this filter"))?;
         let rule = policy.filters.remove(index).retention();
-        if has_retention_rules(&call) {
+        if has_level(&call, FeatureLevel::RETENTION_RULES) {
             keep_retention(policy, rule, &clocks_ms)?;
         } else if rule.keep_s.is_some() || policy.retentions_meeting(&filter).any(|it| it.keep_s.is_some()) {
             return Err(needs_upgrade("keeping the retention of a removed filter"));
@@ -158,11 +159,6 @@ fn keep_retention(
     }
     rules.push(RetentionRule { removed_ms, ..rule });
     Ok(())
-}
-
-/// Whether all members apply the same rules. An older member would drop them from the policy.
-fn has_retention_rules(call: &ApiCall) -> bool {
-    call.node().borrow().metadata().is_none_or(|metadata| metadata.level() >= FeatureLevel::RETENTION_RULES)
 }
 
 fn needs_upgrade(change: &str) -> ApiError {

@@ -1,7 +1,8 @@
 //! The routes that read the archive, with the rights of the caller.
 
 use super::current_policy;
-use crate::admin_api::archive::queries::{ArchiveQuery, QueryFailure, QueryKind, QueryStream};
+use crate::admin_api::archive::failover::FailoverStream;
+use crate::admin_api::archive::queries::{ArchiveQuery, QueryFailure, QueryKind};
 use crate::admin_api::archive::{now_ms, routing};
 use crate::admin_api::archive_state::queries::QueryChunk;
 use crate::admin_api::v1::body::{FileDownload, Json};
@@ -109,7 +110,7 @@ async fn start(
     call: &ApiCall,
     kind: QueryKind,
     is_partial: bool,
-) -> Result<(QueryStream, Option<String>), ApiError> {
+) -> Result<(FailoverStream, Option<String>), ApiError> {
     current_policy(call)?;
     let query =
         ArchiveQuery::new(kind, &call.permissions, UNIX_EPOCH + Duration::from_millis(now_ms() as u64));
@@ -120,14 +121,14 @@ async fn start(
             "{lack}; try again later, or accept that with `partial=true` (for `quorate export`: --partial)"
         )));
     }
-    match QueryStream::start(call.server.clone(), choice.node, query).await {
+    match FailoverStream::start(call.server.clone(), choice.node, query, range).await {
         Ok(stream) => Ok((stream, choice.lack)),
         Err(QueryFailure::Busy(message)) => Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message)),
         Err(QueryFailure::Unavailable(message)) => Err(ApiError::unavailable(message)),
     }
 }
 
-async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiError> {
+async fn collect<T: DeserializeOwned>(mut stream: FailoverStream) -> Result<T, ApiError> {
     let mut json = Vec::new();
     loop {
         match stream.next().await {
@@ -143,7 +144,7 @@ async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiE
 /// Streams the output. The first chunk precedes the response, so that an early failure gets its status and message.
 async fn download(
     media_type: &'static str,
-    (mut stream, lack): (QueryStream, Option<String>),
+    (mut stream, lack): (FailoverStream, Option<String>),
 ) -> Result<FileDownload, ApiError> {
     let first = match stream.next().await {
         QueryChunk::Failed(error) => return Err(ApiError::unavailable(error)),

@@ -1,16 +1,19 @@
 //! The routes through which `quorate backup`, `quorate restore` and `quorate archive import` move readings.
 
-use super::current_policy;
+use super::{current_policy, has_level};
 use crate::admin_api::archive::calls::{FetchInventory, FetchRows, ImportCoverage, ImportRows, encode_page};
-use crate::admin_api::archive::routing;
+use crate::admin_api::archive::{coordinator, random_u64, routing};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
-use quorate_common::admin_types::archive::{ImportCoverageRequest, ImportedPage};
+use quorate_common::admin_types::archive::{
+    ArchiveImport, ArrivalPeriod, GapReason, ImportCoverageRequest, ImportedPage,
+};
 use quorate_node::util::tasks::spawn_blocking;
 use quorate_recorder::archive::{RowPage, RowRange};
 use quorate_recorder::export::TimeRange;
@@ -73,16 +76,35 @@ pub(in crate::admin_api::v1) async fn import(
     Ok(Json(result))
 }
 
+/// Finishes an import at the holders that have stored it, and then lists it in the policy. Every other copy learns
+/// from that list that it is incomplete.
 pub(in crate::admin_api::v1) async fn coverage(
     call: ApiCall,
     (): (),
-    Json(ImportCoverageRequest { nodes, gaps, is_foreign }): Json<ImportCoverageRequest>,
+    Json(ImportCoverageRequest { nodes, period, gaps, is_foreign }): Json<ImportCoverageRequest>,
 ) -> Result<Json<()>, ApiError> {
-    call.audit(json!({ "gaps": gaps.len() }));
-    let request = ImportCoverage { gaps, is_foreign };
+    call.audit(json!({ "gaps": gaps.as_ref().map_or(0, Vec::len) }));
+    // A copy that misses the import also misses the gaps that the others inherit from it.
+    let started_ms = current_policy(&call)?.started_ms.unwrap_or(0);
+    let inherited = gaps.iter().flatten().filter(|gap| is_foreign && gap.from_ms < started_ms);
+    let inherited = inherited.filter(|gap| gap.reason != GapReason::Starting);
+    let periods =
+        inherited.map(|gap| ArrivalPeriod { from_ms: gap.from_ms, to_ms: gap.to_ms.min(started_ms) });
+    let period = periods.chain(period).reduce(ArrivalPeriod::union);
+    let import = match period.filter(|_| has_level(&call, FeatureLevel::LISTED_IMPORTS)) {
+        Some(_) if nodes.is_empty() => return Err(ApiError::unavailable("no copy has stored all readings")),
+        Some(period) => Some(ArchiveImport { id: random_u64().map_err(ApiError::unavailable)?, period }),
+        None if gaps.is_none() => return Ok(Json(())),
+        None => None,
+    };
+    let request = ImportCoverage { id: import.map(|import| import.id), gaps, is_foreign };
     for node in nodes {
         let response = call.cluster().call_one(NodeId(node), &request, CALL_TIMEOUT).await;
         response.map_err(|error| ApiError::unavailable(format!("node {node}: {error}")))?;
+    }
+    if let Some(import) = import {
+        coordinator::update(&call.server, &|policy| policy.iter_mut().for_each(|it| it.add_import(import)))
+            .await?;
     }
     Ok(Json(()))
 }
