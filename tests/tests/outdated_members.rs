@@ -7,7 +7,7 @@ use broker_core::FeatureLevel;
 use std::env;
 use std::path::Path;
 use tests::workload::Workload;
-use tests::{Client, Cluster, Workdir, binary_under_test, http, v5};
+use tests::{Client, Cluster, Workdir, binary_under_test, http, poll_until, v5};
 
 /// The feature level of the outdated release.
 const OUTDATED_LEVEL: FeatureLevel = FeatureLevel::new(5);
@@ -42,8 +42,8 @@ fn they_are_refused_and_both_ways_to_upgrade_lose_nothing() {
 /// Starts a cluster of `outdated`, and lets the current version run on node 3 until it has refused the others.
 /// Then stops node 3, calls `upgrade`, and checks all messages.
 fn upgrade_after_a_refusal(outdated: &Path, upgrade: impl FnOnce(&mut Cluster, &Workload)) {
-    let mut cluster =
-        Cluster::builder(3).dir(&Workdir::with_binary(outdated)).config(Cluster::FOR_TRAFFIC).start();
+    let config = format!("monitoring.listen = ['{{http}}']\n{}", Cluster::FOR_TRAFFIC);
+    let mut cluster = Cluster::builder(3).dir(&Workdir::with_binary(outdated)).config(&config).start();
     await_level(&mut cluster, OUTDATED_LEVEL);
     let workload = Workload::start(&cluster, &PUBLISHERS, &SUBSCRIBERS);
     workload.await_all_clients(None);
@@ -55,9 +55,12 @@ fn upgrade_after_a_refusal(outdated: &Path, upgrade: impl FnOnce(&mut Cluster, &
     await_refusal(&mut cluster, 3);
     assert!(Client::try_connect(cluster.address(3), v5("probe")).is_err(), "node 3 must serve no client");
     workload.await_all_clients(Some(3));
+    // A proxy must keep using the older members.
     for node in [1, 2] {
-        let response = http::request(cluster.http_address(node), "GET", "/ready", "", "");
-        assert_eq!(response.status(), 200, "a proxy must keep using node {node}: {}", response.text());
+        poll_until(
+            || http::request(cluster.http_address(node), "GET", "/ready", "", ""),
+            |it| it.status() == 200,
+        );
     }
     cluster.stop(3);
 

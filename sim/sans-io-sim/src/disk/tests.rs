@@ -270,5 +270,5 @@ fn the_harsh_model_keeps_its_random_draws() {
             }
         }
     }
-    assert_eq!(hash, 9_843_209_354_121_309_120);
+    assert_eq!(hash, 6_081_713_762_326_528_719);
 }

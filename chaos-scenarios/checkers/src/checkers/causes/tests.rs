@@ -511,22 +511,22 @@ fn each_matching_filter_adds_its_subscription_identifier_to_the_packet() {
 }
 
 #[test]
-fn each_filter_of_a_clean_session_adds_the_retained_messages_to_the_hub_queue() {
-    let filters = ["a/b", "a/+", "+/b", "#"];
-    for (count, is_clean, is_justified) in [(4, true, true), (2, true, false), (4, false, false)] {
-        let mut run = cluster();
-        run.scenario.topology.nodes.iter_mut().for_each(|node| node.limits.queue_messages_max = 3);
-        let publisher = run.durable("publisher");
-        let subscriber = if is_clean { run.clean("subscriber") } else { run.durable("subscriber") };
-        let payload = run.retains(publisher, "a/b").payload(0);
-        for filter in &filters[..count] {
-            run.subscribes(subscriber, filter, QOS1);
-        }
-        let event =
-            Event::Dropped { client_id: None, topic: "a/b".into(), payload, reason: DropReason::QueueFull };
-        run.emits(event);
-        assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{count} filters, clean: {is_clean}");
+fn a_full_queue_justifies_no_drop_for_a_whole_gateway() {
+    let mut run = cluster();
+    run.scenario.topology.nodes.iter_mut().for_each(|node| node.limits.queue_messages_max = 3);
+    let (publisher, subscriber) = (run.durable("publisher"), run.clean("subscriber"));
+    let payload = run.retains(publisher, "a/b").payload(0);
+    for filter in ["a/b", "a/+", "+/b", "#"] {
+        run.subscribes(subscriber, filter, QOS1);
     }
+    assert!(holds(&run, NO_SILENT_DROP));
+    run.emits(Event::Dropped {
+        client_id: None,
+        topic: "a/b".into(),
+        payload,
+        reason: DropReason::QueueFull,
+    });
+    assert!(!holds(&run, NO_SILENT_DROP));
 }
 
 #[test]
