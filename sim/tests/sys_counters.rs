@@ -5,7 +5,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use sim::RunOutcome;
 use sim::history::{ClientIndex, Disconnect, EventKind, Packet, QoS, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario};
+use sim::scenario::{Action, BrokerOption, ClientSpec, FaultKind, PublishSpec, Scenario};
 use std::collections::BTreeMap;
 
 const KEPT: u32 = 10;
@@ -19,6 +19,7 @@ fn overflows(mut scenario: Scenario) -> (Scenario, ClientIndex) {
         node.limits.queue_messages_max = KEPT;
         node.report_every_ms = Some(500);
     }
+    scenario.fault(0, 0, FaultKind::Configure { option: BrokerOption::DropNewest });
     let away = scenario.client(ClientSpec::durable("away", Version::V5));
     let publisher = scenario.client(ClientSpec::durable("publisher", Version::V5));
     let watcher = scenario.client(ClientSpec::clean("watcher", Version::V5));
