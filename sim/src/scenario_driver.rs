@@ -127,6 +127,11 @@ impl ScenarioDriver {
         &self.view.leaders
     }
 
+    /// The scenario that is running.
+    pub fn scenario(&self) -> &Scenario {
+        &self.scenario
+    }
+
     /// Whether the run is over: all faults have ended and the clients are idle, or its time is up.
     pub fn is_over(&self) -> bool {
         self.over
