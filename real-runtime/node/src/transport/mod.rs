@@ -15,11 +15,11 @@ mod handshake_pool;
 pub mod host_header;
 pub mod io_threads;
 mod listener;
+#[cfg(test)]
+pub(crate) mod mock_stream;
 pub mod proxy_protocol;
 mod read_quota;
 pub mod rebinding;
-#[cfg(test)]
-pub(crate) mod recording;
 mod secure_net;
 mod simulated;
 mod stream;

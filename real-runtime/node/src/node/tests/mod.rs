@@ -6,7 +6,7 @@ mod offload;
 use super::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode, TurnTask};
 use crate::auth::{AnonymousAuth, PasswordAuth, Passwords};
 use crate::storage::{Storage, StorageError, WriteCompletions};
-use crate::transport::recording::RecordingStream;
+use crate::transport::mock_stream::RecordingStream;
 use crate::util::clock::Clock;
 use crate::util::tasks::run;
 use broker_core::auth::{Credentials, Decision, Password};

@@ -3,7 +3,7 @@ use super::{
     ANY_NODE, HandshakeError, INVITED, Identity, Nonce, OPERATOR, Peer, Refusal, Secret, accept, dial,
 };
 use crate::peer::hello::{Challenge, HEADER_BYTES, HandshakeHeader, Hello, Message};
-use crate::transport::recording::RecordingStream;
+use crate::transport::mock_stream::RecordingStream;
 use broker_core::ids::NodeId;
 use futures_util::future::join;
 use std::future::Future;
