@@ -4,6 +4,7 @@
 //! event-loop turn, and passes in [`Input::Wake`] when [`Broker::deadline`] is due. All protocol
 //! decisions are made in the core.
 
+use crate::archive::api::{ArchiveInput, ArchiveOutput, ArchiveTimer};
 use crate::auth::{AuthRequest, AuthResponse, Credentials, Decision, Permissions};
 use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
 use crate::base::limits::Limits;
@@ -246,6 +247,8 @@ pub enum Input {
     /// and shard leadership is transferred to other members. The process must not exit before
     /// [`Broker::may_stop`] returns true.
     Shutdown,
+    /// An input of the archive. A driver without a store for the archive has none.
+    Archive(Box<ArchiveInput>),
 }
 
 /// An action that the driver must perform. Outputs must be executed in order.
@@ -320,6 +323,26 @@ pub enum Output {
     },
     /// An event for logs and metrics.
     Event(Event),
+    /// An output of the archive. There is none before the first [`Input::Archive`].
+    Archive(Box<ArchiveOutput>),
+}
+
+impl Output {
+    /// The connection whose bytes or lifecycle the output concerns.
+    pub(crate) fn conn(&self) -> Option<ConnId> {
+        match self {
+            Output::SendClient { conn, .. }
+            | Output::ReadClient { conn, .. }
+            | Output::CloseClient { conn }
+            | Output::Event(
+                Event::Connected { conn, .. }
+                | Event::Refused { conn, .. }
+                | Event::Disconnected { conn, .. }
+                | Event::ClientIncident { conn, .. },
+            ) => Some(*conn),
+            _ => None,
+        }
+    }
 }
 
 /// The reason for a timer.
@@ -344,6 +367,8 @@ pub enum TimerKind {
     Isolation(ConnId),
     /// A connection whose publish was refused has had the time to acknowledge its deliveries, and is closed.
     Linger(ConnId),
+    /// The next timer of the archive.
+    Archive(ArchiveTimer),
 }
 
 /// Per-client rate limits; 0 means unlimited. A client that exceeds them is throttled by pausing

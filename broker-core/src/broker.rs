@@ -6,7 +6,7 @@
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
 pub(crate) mod admin;
-pub(crate) mod archive;
+mod archive;
 pub(crate) mod bridges;
 pub(crate) mod browse;
 pub(crate) mod diagnostics;
@@ -26,6 +26,7 @@ use crate::architecture::centralized::{CentralizedNode, StandaloneState};
 use crate::architecture::federated::FederatedNode;
 use crate::architecture::ownership::FoundingKey;
 use crate::architecture::ownership::{MemberSetup, OwnershipNode};
+use crate::archiver::Archiver;
 use crate::auth::{AuthRequest, AuthResponse, ClientIdPolicy, Permissions};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
@@ -57,6 +58,7 @@ const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 /// A broker node.
 pub struct Node {
     id: NodeId,
+    seed: u64,
     started: Instant,
     /// The time at startup on the clock that expires sessions and messages; the elapsed monotonic
     /// time is added to it. A standalone node continues from the time stored in its recovered
@@ -68,6 +70,9 @@ pub struct Node {
     routing: Box<dyn Architecture>,
     commands: admin::PendingCommands,
     bridges: Bridges,
+    /// Set once the driver has a store for the archive.
+    archiver: Option<Box<Archiver>>,
+    disk_space: DiskSpace,
     read_rules: read_rules::ReadRuleScan,
 }
 
@@ -123,9 +128,9 @@ pub fn open_with(
     let mut node = match setup.cluster.clone() {
         Some(cluster) => open_member(max_level, key, setup, cluster, &recovered, now),
         None => {
-            let id = setup.node;
+            let (id, seed) = (setup.node, setup.seed);
             let parts = open_standalone_parts(max_level, false, setup, recovered, now)?;
-            Ok(Node::new(id, now, parts.time_at_start, parts.gateway, Box::new(parts.routing)))
+            Ok(Node::new(id, seed, now, parts.time_at_start, parts.gateway, Box::new(parts.routing)))
         }
     }?;
     node.set_wall(now, wall);
@@ -138,14 +143,14 @@ fn open_federated(
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
-    let (own, wall, limits) = (setup.node, setup.wall, setup.limits.clone());
+    let (own, seed, wall, limits) = (setup.node, setup.seed, setup.wall, setup.limits.clone());
     let founders = setup.cluster.as_ref().map(|cluster| cluster.founders.keys().copied().collect());
     let peers: Vec<NodeId> = founders.unwrap_or_default();
     let peers = peers.into_iter().filter(|node| *node != own).collect();
     let StandaloneParts { routing, mut gateway, time_at_start } =
         open_standalone_parts(FeatureLevel::NEWEST, true, setup, recovered, now)?;
     let routing = FederatedNode::new(own, routing, federation, peers, &limits, &mut gateway);
-    let mut node = Node::new(own, now, time_at_start, gateway, Box::new(routing));
+    let mut node = Node::new(own, seed, now, time_at_start, gateway, Box::new(routing));
     node.set_wall(now, wall);
     Ok(node)
 }
@@ -179,7 +184,7 @@ fn open_member(
     routing.report_membership(&mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     let (id, routing) = (setup.node, Box::new(routing));
-    Ok(Node::new(id, now, setup.wall, gateway, routing))
+    Ok(Node::new(id, setup.seed, now, setup.wall, gateway, routing))
 }
 
 /// The components of a standalone broker, which is also the basis of a federated node.
@@ -259,13 +264,26 @@ fn replay_event(effect: SideEffect) -> Option<Event> {
 impl Node {
     fn new(
         id: NodeId,
+        seed: u64,
         now: Instant,
         time_at_start: WallTime,
         gateway: Gateway,
         routing: Box<dyn Architecture>,
     ) -> Self {
-        let (commands, bridges, read_rules) = Default::default();
-        Node { id, started: now, time_at_start, now, gateway, routing, commands, bridges, read_rules }
+        Node {
+            id,
+            seed,
+            started: now,
+            time_at_start,
+            now,
+            gateway,
+            routing,
+            commands: Default::default(),
+            bridges: Bridges::default(),
+            archiver: None,
+            disk_space: DiskSpace::AMPLE,
+            read_rules: Default::default(),
+        }
     }
 
     /// Restricts each user to its own client identifiers. Call this before the first client
@@ -403,6 +421,7 @@ impl Broker for Node {
             Input::PeerDown { peer } => {
                 self.gateway.clear_peer_problems(peer);
                 self.routing.on_peer_down(peer, &mut self.gateway);
+                self.archiver.iter_mut().for_each(|archiver| archiver.on_peer_down(peer));
             }
             Input::ChangeMembers { request, change } => {
                 self.routing.on_change(request, change, &mut self.gateway);
@@ -411,6 +430,7 @@ impl Broker for Node {
                 self.gateway.stop();
                 self.routing.stop(self.now);
             }
+            Input::Archive(input) => self.on_archive_input(*input),
         }
         // Finish all resulting work after every input, not once per event-loop turn: the effects of
         // one input must precede those of the next, or publishes could be reordered.
@@ -419,7 +439,7 @@ impl Broker for Node {
 
     fn drain(&mut self, out: &mut Vec<Output>) {
         self.drain_pass(out);
-        while !self.bridges.is_empty() && self.advance_bridges(out) {
+        while (!self.bridges.is_empty() && self.advance_bridges(out)) || self.advance_archive(out) {
             self.drain_pass(out);
         }
     }
@@ -453,6 +473,7 @@ impl Broker for Node {
 
     fn set_room(&mut self, now: Instant, space: DiskSpace) {
         self.now = self.now.max(now);
+        self.disk_space = space;
         self.routing.set_room(self.now, space, &mut self.gateway);
     }
 

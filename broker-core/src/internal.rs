@@ -27,11 +27,30 @@ pub mod annotation {
     pub use crate::message::recording::{GAP_TOPIC, RECORDING_ID};
 }
 
-/// The driver's interface to the archive's queue.
+/// The archive's data, its requests, and the jobs of its store.
 pub mod archive {
-    pub use crate::broker::archive::{ArchiveHandle, can_record, session_name};
-    pub use crate::gateway::archive::ArchiveDelivery;
-    pub use crate::message::recording::BARRIER_TOPIC;
+    pub use crate::archive::api::{
+        ArchiveInput, ArchiveOptions, ArchiveOutput, ArchiveRequest, ArchiveResponse, ArchiveResult,
+        ArchiveTimer, CopyId, CopyReport, FilterAddition, ImportCoverageRequest, ImportedPage, QueryOutput,
+    };
+    pub use crate::archive::budget::{BudgetRule, DiskSample};
+    pub use crate::archive::conformance;
+    pub use crate::archive::copy_state::{CopyCoverage, CopyState, QueueState};
+    pub use crate::archive::counts::{ImportResult, ReadingCount};
+    pub use crate::archive::error::{ArchiveError, CopyError, CopyProblem, Incompleteness, StoreError};
+    pub use crate::archive::exclusions::RowExclusions;
+    pub use crate::archive::gaps::{ArchiveGap, GapReason};
+    pub use crate::archive::inventory::{ArchiveInventory, Digest, HOUR_MS, HourDigests, scrub_step};
+    pub use crate::archive::policy::{
+        ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, DeletionSelector,
+        RetentionRule, can_record,
+    };
+    pub use crate::archive::row::{
+        LATEST_MS, Row, RowCursor, RowPage, RowRange, properties_json, row_checksum,
+    };
+    pub use crate::archive::store::{
+        OpenRequest, QueryChunk, ReadJob, StoreJob, StoreReply, StoreResult, StoreUsage, WriteJob, WriteReply,
+    };
 }
 
 pub mod architecture {

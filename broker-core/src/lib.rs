@@ -110,8 +110,11 @@ pub mod wal;
 
 mod activity;
 mod admin;
+mod admin_error;
 mod api;
 mod architecture;
+mod archive;
+mod archiver;
 mod backup;
 mod base;
 mod bridge;

@@ -81,9 +81,8 @@ variants! {
     CrossShardOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, CleanMember, }
     AdminOp {
         ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
-        MarkArchive = "the archive runs in the operations campaign",
         DeleteOwnedSession = "the simulator removes no users",
-        DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch,
+        DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch, MarkArchive,
     }
     RestoreOp { Query, Begin, Abort, Load, Finish, }
     BacklogOp {
@@ -119,7 +118,7 @@ variants! {
         RecordedFilters,
     }
     AdminFrame {
-        ChangeSettings, SettingsChanged, Export, Exported, Exchanges, MetadataUpdate, MetadataRequest,
+        ChangeSettings, SettingsChanged, Export, Exported, Exchanges, MetadataUpdate, MetadataRequest, Archive,
     }
     SegmentFrame { Fetch, File, Obsolete, Unavailable, }
     LinkFrame { Chunk, AckRequest, Ack, Lagging, Slow, }
@@ -128,7 +127,6 @@ variants! {
     AdminCommand {
         StoreDeadLetter = "the simulated operator skips no message",
         SkipMessage = "the simulated operator skips no message",
-        MarkArchive = "the archive runs in the operations campaign",
         DeleteOwnedSession = "the simulator removes no users",
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
         DiscardDeadLetter,

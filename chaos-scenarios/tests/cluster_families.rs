@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const SEEDS: u64 = 10;
 
 /// Coverage points that the single-broker stand-in for a cluster cannot reach.
-const NEVER: [&str; 20] = [
+const NEVER: [&str; 21] = [
     "leadership moved to another node",
     "lead handed over while publishes were not acknowledged",
     "lead not taken over by who was asked",
@@ -37,11 +37,12 @@ const NEVER: [&str; 20] = [
     "salvage without loss",
     "salvage reported a loss",
     "damaged directory salvaged",
+    "archive export continued at another copy",
 ];
 
 /// Whether the scenario family needs more than the stand-in's single broker. It does if that broker may lose
-/// its data or is backed up, if nodes shed or throttle load separately, if messages are annotated, or if
-/// other nodes must lead in the end.
+/// its data or is backed up, if nodes shed or throttle load separately, if messages are annotated or
+/// archived, or if other nodes must lead in the end.
 fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led
@@ -58,6 +59,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                     | FaultKind::RateLimit { .. }
                     | FaultKind::AnnotateMessages { .. }
                     | FaultKind::Configure { .. }
+                    | FaultKind::Archive { .. }
             )
         })
 }

@@ -155,3 +155,10 @@ fn a_resent_message_whose_first_copy_was_dropped_is_in_order() {
     sandbox.write("drop-oldest.toml", include_str!("data/drop-oldest.toml"));
     sandbox.expect("chaos run drop-oldest.toml --seeds 10", 0, &[]);
 }
+
+#[test]
+fn an_archive_survives_the_store_faults_of_a_file() {
+    let sandbox = Sandbox::new();
+    sandbox.write("archive.toml", include_str!("data/archive.toml"));
+    sandbox.expect("chaos run archive.toml --seeds 5", 0, &[]);
+}

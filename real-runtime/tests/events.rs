@@ -16,7 +16,8 @@ const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 fn events_doc_lists_every_log_event() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut logged = BTreeSet::new();
-    for folder in ["src", "admin/src", "common/src", "loadgen/src", "node/src", "server/src"] {
+    for folder in ["src", "admin/src", "common/src", "loadgen/src", "node/src", "recorder/src", "server/src"]
+    {
         read_folder(&root.join(folder), &mut logged);
     }
     assert!(logged.len() > 60, "too few log events were found in the sources");

@@ -21,6 +21,19 @@ pub(crate) enum SimEvent {
     Backup(u64),
     /// Checks whether the run has become quiescent.
     QuiescenceCheck,
+    /// Scheduled for a process, so that it waits during a pause and ends with the process.
+    Archive(ArchiveWake),
+}
+
+/// An event of the archive's driver at one node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ArchiveWake {
+    /// The store finishes this job.
+    Job(u64),
+    /// The operator's command with this ID sends its next request.
+    Command(u32),
+    /// The status of the node's copy is sampled.
+    Sample,
 }
 
 /// An event of a broker process.

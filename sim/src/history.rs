@@ -9,6 +9,7 @@
 //! reasons.
 
 mod admin;
+mod archive;
 mod backup;
 mod bridge;
 mod display;
@@ -18,6 +19,9 @@ mod socket;
 mod state_violation;
 
 pub use admin::AdminEvent;
+pub use archive::{
+    ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, FileClaim, RowChange,
+};
 pub use backup::{BackupEvent, DamagedRange, ReportedLosses, RestoreRun, SalvageReport};
 pub use bridge::{BridgeEvent, DeadLetterAction};
 pub use display::group_name;
@@ -258,6 +262,8 @@ pub enum EventKind {
     /// The node's end of each client connection. Only the simulator records this, once, before
     /// [`EventKind::ExactTiming`].
     Sockets(BTreeMap<ConnId, SocketTimes>),
+    /// A command for the archive, its result, or an event in a node's store.
+    Archive(Box<ArchiveEvent>),
 }
 
 /// The party that closed a connection.

@@ -25,6 +25,7 @@
 //! assert_eq!(outcome.trace, sim::run(&scenario, &CoreFactory, RunOptions::default()).trace);
 //! ```
 
+mod archive;
 mod backup;
 mod broker_factory;
 mod client;

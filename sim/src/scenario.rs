@@ -6,6 +6,7 @@
 //! waits for a removed step never runs.
 
 mod admin;
+mod archive;
 mod client;
 mod derived;
 mod fault;
@@ -14,6 +15,7 @@ mod sites;
 mod step;
 
 pub use admin::{BridgeCommand, OperatorCommand};
+pub use archive::{ArchiveCommand, StoreFault};
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{
     Backoff, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, OpWeights, RandomRange, WillSpec,

@@ -1,6 +1,7 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
 mod admin;
+mod archive;
 mod backup;
 mod bridges;
 mod points;
@@ -57,6 +58,7 @@ pub(crate) struct BrokerSystem<'a> {
     monitors: Vec<StateMonitor>,
     sites: Option<BridgedSites<'a>>,
     bridges: bridges::BridgeDriver,
+    archive: archive::ArchiveDriver,
     operator: SimOperator,
     settings: settings::SettingsOracle,
     pub(crate) backup: BackupState,
@@ -90,10 +92,12 @@ impl<'a> System for BrokerSystem<'a> {
         self.hooks.enter(self.id(node), world.context.core_now());
         let id = self.id(node);
         self.hooks.on_start(id);
+        self.archive.handle_stops(&mut world.context);
         if let Some(copy) = self.restores.get(&id) {
             copy.restore(&world.host_mut(node).0.disk)
                 .map_err(|error| ExitReason::Error(error.to_string()))?;
             self.restores.remove(&id);
+            self.archive.restore_copy(&mut world.context, node);
         }
         let site = self.site(node);
         let mut process = Process::open(
@@ -114,6 +118,7 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {
         self.configure_bridges(node);
+        self.start_archive(world, node);
         self.with_process(world, node, Process::schedule_turn);
         self.observe_start(world, node);
     }
@@ -124,6 +129,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.sockets.on_stopped(node);
         self.observe_stop(node);
         self.bridges.on_stopped(node);
+        self.archive.on_stopped(node);
         self.monitors.iter_mut().for_each(StateMonitor::on_topology_change);
         self.view.metadata_versions.remove(&self.id(node));
     }
@@ -137,6 +143,7 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn handle_event(&mut self, world: &mut World<Self>, event: SimEvent) {
+        self.archive.handle_stops(&mut world.context);
         match event {
             SimEvent::Client(context::ClientEvent::Step(id))
                 if let Some(step) = self.nemesis.as_ref().and_then(|nemesis| nemesis.step(id)) =>
@@ -161,7 +168,8 @@ impl<'a> System for BrokerSystem<'a> {
                     let running = running_nodes(self.scenario, &self.processes, self.sites.as_ref(), site);
                     monitor.check_progress(&mut world.context, self.scenario, &running);
                 }
-                let is_settled = self.view.is_settled(self.scenario)
+                let is_settled = self.run_final_exports(world)
+                    && self.view.is_settled(self.scenario)
                     && self.backup.command.is_none()
                     && self.have_settings_converged()
                     && self.are_bridges_settled();
@@ -169,7 +177,7 @@ impl<'a> System for BrokerSystem<'a> {
                     world.end_run();
                 }
             }
-            SimEvent::Node(event) => unreachable!("{event:?} is scheduled for a process"),
+            SimEvent::Node(_) | SimEvent::Archive(_) => unreachable!("{event:?} is scheduled for a process"),
         }
     }
 
@@ -179,6 +187,11 @@ impl<'a> System for BrokerSystem<'a> {
         node: Node,
         event: SimEvent,
     ) -> Result<(), ExitReason> {
+        self.archive.handle_stops(&mut world.context);
+        if let SimEvent::Archive(wake) = event {
+            self.on_archive_wake(world, node, wake);
+            return Ok(());
+        }
         let SimEvent::Node(event) = event else { unreachable!("{event:?} is not scheduled for a process") };
         self.step(world, node, event)
     }
@@ -271,6 +284,7 @@ impl<'a> System for BrokerSystem<'a> {
         }
         self.on_node_fault(world, id, kind, phase);
         self.on_fault_for_backup(world, id, kind, phase);
+        self.on_fault_for_archive(world, id, kind, phase);
         if self.operator.on_fault(kind, phase) {
             self.send_operator_request(world);
         }
@@ -283,6 +297,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn reseed(&mut self, seed: u64) {
         self.clients.reseed(seed);
         self.hooks.reseed(seed);
+        self.archive.reseed(seed);
     }
 }
 
@@ -311,6 +326,7 @@ impl<'a> BrokerSystem<'a> {
                 .collect(),
             sites: scenario.sites(),
             bridges: bridges::BridgeDriver::default(),
+            archive: archive::ArchiveDriver::new(scenario),
             operator: SimOperator::default(),
             settings: settings::SettingsOracle::default(),
             backup: BackupState::default(),
@@ -337,6 +353,7 @@ impl<'a> BrokerSystem<'a> {
 
     /// Runs the state monitor's final checks.
     pub(crate) fn finish(&mut self, context: &mut SimContext) {
+        self.archive.handle_stops(context);
         self.inspect_sites(context);
         for (site, monitor) in self.monitors.iter_mut().enumerate() {
             monitor
@@ -401,6 +418,7 @@ impl<'a> BrokerSystem<'a> {
             });
         }
         self.observe_step(world, node, &outputs);
+        self.record_policy(world, node);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;
         self.collect_backup_response(world, node);
@@ -458,6 +476,7 @@ impl<'a> BrokerSystem<'a> {
                     self.send_operator_request(world);
                 }
             }
+            Output::Archive(output) => self.on_archive_output(world, node, *output),
             Output::Persist { .. } | Output::Snapshot(_) | Output::Authenticate { .. } | Output::Event(_) => {
                 unreachable!("the process handles {output:?} itself")
             }

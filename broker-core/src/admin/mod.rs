@@ -4,16 +4,15 @@
 //! event-loop turn. Without a quorum there may be no outcome, so the driver applies a timeout.
 
 pub mod backup;
-mod error;
 
+pub use crate::admin_error::AdminError;
 pub use crate::membership::settings::{
     SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX, Settings, SettingsChange,
 };
 pub use crate::message::Message;
 pub use crate::shard::state::locks::PermissionLookup;
-pub use error::AdminError;
 
-use crate::base::ids::{ConnId, LogIndex, NodeId, SessionId, ShardId};
+use crate::base::ids::{ConnId, LogIndex, NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
 use crate::shard::stuck_messages::QueuedMessageId;
@@ -81,15 +80,6 @@ pub enum AdminCommand {
     /// Removes a message from a session's queue, as soon as the client is disconnected. Results in
     /// [`AdminOutcome::Skipped`].
     SkipMessage(QueuedMessageId),
-    /// Appends a barrier's marker to one queue of an archive's session. Results in [`AdminOutcome::Marked`].
-    MarkArchive {
-        /// The shard of the queue.
-        shard: ShardId,
-        /// The session.
-        session: SessionId,
-        /// The marker's payload.
-        token: u64,
-    },
 }
 
 /// The result of a [`AdminCommand`] that took effect.
@@ -115,11 +105,6 @@ pub enum AdminOutcome {
     Backup(backup::BackupResponse),
     /// The message will not be sent again.
     Skipped,
-    /// The marker follows all messages that were acknowledged before the command.
-    Marked {
-        /// False if the shard has no queue for the session, and therefore no marker.
-        has_queue: bool,
-    },
 }
 
 /// Administration of a node and of its cluster.

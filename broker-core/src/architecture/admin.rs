@@ -3,11 +3,13 @@
 use super::segment_files::SegmentStore;
 use crate::admin::backup::{ExportChunk, ExportRequest};
 use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
+use crate::archive::error::CopyError;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
 use crate::membership::ShardMap;
 use crate::shard::{ApplyResult, Op};
+use bytes::Bytes;
 
 /// One step of an administrative command.
 #[derive(Debug)]
@@ -74,6 +76,26 @@ pub trait AdminBackend: SegmentStore {
     /// # Errors
     /// If the request is refused immediately.
     fn submit(&mut self, number: u64, request: AdminStep, gateway: &mut Gateway) -> Result<(), AdminError>;
+    /// Whether this node has a link to the member `peer`.
+    fn is_linked(&self, _peer: NodeId) -> bool {
+        false
+    }
+    /// Sends an encoded frame to the archive of another member.
+    ///
+    /// # Errors
+    /// If there is no link, or one of the two members does not know such frames.
+    fn send_archive_frame(
+        &mut self,
+        _to: NodeId,
+        _frame: Bytes,
+        _gateway: &mut Gateway,
+    ) -> Result<(), CopyError> {
+        Err(CopyError::Unreachable)
+    }
+    /// Takes the frames for the archive that have arrived since the last call, each with its sender.
+    fn take_archive_frames(&mut self) -> Vec<(NodeId, Bytes)> {
+        Vec::new()
+    }
     /// Takes the responses that have arrived since the last call.
     fn take_responses(&mut self) -> AdminStepResults;
 }

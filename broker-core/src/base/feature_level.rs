@@ -118,7 +118,10 @@ impl FeatureLevel {
     /// A filter of the archive can shorten the retention of a wider one, and its retention outlasts its removal.
     pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
     /// The archive's policy lists the imports, so that a copy notices the ones that it has missed.
-    pub const LISTED_IMPORTS: FeatureLevel = FeatureLevel::SEVENTH;
+    pub(crate) const LISTED_IMPORTS: FeatureLevel = FeatureLevel::SEVENTH;
+    /// Members compare and query their copies of the archive through peer frames. Two members use these as soon as
+    /// both support them, because nothing stores them.
+    pub(crate) const ARCHIVE_FRAMES: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
     /// delivered unless it is refused.

@@ -1,5 +1,6 @@
 //! Newtypes for identifiers and counters, so that an offset cannot be confused with an epoch.
 
+use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::num::NonZeroU16;
@@ -126,6 +127,11 @@ impl fmt::Display for PacketId {
 
 /// The prefix of the client identifiers of the archive's sessions. Clients may not use it.
 pub(crate) const ARCHIVE_ID_PREFIX: &str = "$archive/";
+
+/// The client identifier of the session that feeds the copy of `node`.
+pub(crate) fn archive_session_name(node: NodeId) -> ByteString {
+    format!("{ARCHIVE_ID_PREFIX}{node}").into()
+}
 
 /// Whether a session feeds a copy of the archive. See `docs/internals/archive.md`.
 pub fn is_archive(client_id: &str) -> bool {

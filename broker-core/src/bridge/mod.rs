@@ -32,7 +32,6 @@ use crate::architecture::Architecture;
 use crate::architecture::admin::{AdminStepResult, AdminStepResults};
 use crate::base::collect::CollectBTree as _;
 use crate::base::rng::Rng;
-use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::ids::{ConnId, NodeId};
 use crate::message::{BRIDGE_ID_PREFIX, dead_letters};
@@ -228,16 +227,5 @@ fn apply(
 
 /// The bridge's local connection that `output` concerns, if any.
 fn local_conn(output: &Output) -> Option<ConnId> {
-    match output {
-        Output::SendClient { conn, .. }
-        | Output::ReadClient { conn, .. }
-        | Output::CloseClient { conn }
-        | Output::Event(
-            Event::Connected { conn, .. }
-            | Event::Refused { conn, .. }
-            | Event::Disconnected { conn, .. }
-            | Event::ClientIncident { conn, .. },
-        ) => ID_RANGE.contains(&conn.0).then_some(*conn),
-        _ => None,
-    }
+    output.conn().filter(|conn| ID_RANGE.contains(&conn.0))
 }

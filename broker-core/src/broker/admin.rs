@@ -9,6 +9,7 @@ use crate::admin::{
 };
 use crate::api::Broker;
 use crate::architecture::admin::{AdminStep, AdminStepResult};
+use crate::archiver;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
@@ -152,11 +153,15 @@ impl AdminApi for Node {
 }
 
 impl Node {
-    /// Passes the architecture's responses to the commands and bridges that await them.
+    /// Passes the architecture's responses to the commands, bridges and tasks of the archive that await them.
     pub(super) fn dispatch_responses(&mut self) {
         for (number, response) in self.routing.admin_mut().take_responses() {
             if Bridges::owns_request(number) {
                 self.bridges.push_response(number, response);
+            } else if let Some(archiver) =
+                self.archiver.as_mut().filter(|_| archiver::ID_RANGE.contains(&number))
+            {
+                archiver.on_response(number, response);
             } else {
                 self.commands.on_response(number, response);
             }
@@ -218,9 +223,6 @@ impl Node {
                     shard,
                     Op::Connection(Box::new(ConnectionOp::Skip { session, position })),
                 )]
-            }
-            AdminCommand::MarkArchive { shard, session, token } => {
-                vec![to_shard(shard, AdminOp::MarkArchive { session, token })]
             }
             AdminCommand::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
@@ -299,9 +301,6 @@ impl PendingCommands {
             AdminStepResult::Shard(ApplyResult::Admin(AdminOpResult::Restore(status))) => {
                 Ok(AdminOutcome::Backup(BackupResponse::Restore(status)))
             }
-            AdminStepResult::Shard(ApplyResult::Admin(
-                verdict @ (AdminOpResult::Applied | AdminOpResult::Fenced),
-            )) => Ok(AdminOutcome::Marked { has_queue: verdict == AdminOpResult::Applied }),
             AdminStepResult::Chunk(chunk) => Ok(AdminOutcome::Backup(BackupResponse::Chunk(chunk))),
             AdminStepResult::Shard(_) => Err(AdminError::Undecided),
         });

@@ -106,11 +106,11 @@ impl Node {
         self.routing.inspect()
     }
 
-    /// The client identifiers of the connected clients and of the running bridges.
+    /// The client identifiers of the connected clients, the running bridges and the archive.
     #[doc(hidden)]
     pub fn connected_sessions(&self) -> Vec<ByteString> {
         let clients = self.gateway.connected().into_iter().map(|client| client.client_id);
-        clients.chain(self.gateway.conns.bridge_sessions().cloned()).collect()
+        clients.chain(self.gateway.conns.internal_sessions().cloned()).collect()
     }
 
     /// See [`NodeInspector::outstanding_work`].

@@ -225,7 +225,7 @@ impl Conn {
     /// Size, its user properties and reason string are omitted. Returns false if it is still too
     /// large.
     pub(crate) fn write(&mut self, version: Version, mut packet: Packet) -> bool {
-        if self.is_peer && !is_sent_to_peers(&packet) {
+        if self.is_archive || (self.is_peer && !is_sent_to_peers(&packet)) {
             return true;
         }
         let fits = self.fit(version, &mut packet);

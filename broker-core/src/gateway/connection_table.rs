@@ -211,9 +211,10 @@ impl ConnectionTable {
         Some(&self.get(id)?.peer)
     }
 
-    /// The sessions of the bridges that are attached to this node, or are attaching.
-    pub(crate) fn bridge_sessions(&self) -> impl Iterator<Item = &ByteString> {
-        self.iter().filter(|(_, conn)| conn.is_local_bridge()).filter_map(|(_, conn)| conn.client_id())
+    /// The sessions of the bridges and the archive that are attached to this node, or are attaching.
+    pub(crate) fn internal_sessions(&self) -> impl Iterator<Item = &ByteString> {
+        let internal = self.iter().filter(|(_, conn)| conn.is_local_bridge() || conn.is_archive);
+        internal.filter_map(|(_, conn)| conn.client_id())
     }
 
     /// The session and epoch of an open connection.

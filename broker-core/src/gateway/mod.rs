@@ -21,6 +21,7 @@
 
 pub(crate) mod annotator;
 pub(crate) mod archive;
+mod archive_session;
 pub mod clean_subscriptions;
 mod client;
 pub mod connect;
@@ -106,8 +107,8 @@ impl Gateway {
                 TimerKind::Linger(id) => self.close_for_full_queue(id),
                 TimerKind::Progress => self.on_progress_timer(),
                 TimerKind::Expiry => expiry = true,
-                // The bridges check their deadlines in every turn.
-                TimerKind::Bridge => {}
+                // The bridges and the archive check their deadlines in every turn.
+                TimerKind::Bridge | TimerKind::Archive(_) => {}
                 TimerKind::Report => self.sys.on_timer(&mut self.shared),
             }
         }

@@ -252,6 +252,18 @@ named_enum! {
         RetainedCursorOpened = "retained-cursor-opened",
         /// A live QoS 0 message waits until a cursor has delivered the retained messages of its subscription.
         HeldBehindRetainedCursor = "held-behind-retained-cursor",
+        /// A job finds the archive's file damaged.
+        ArchiveFileDamaged = "archive-file-damaged",
+        /// A copy of the archive gets rows that it lacked from another member.
+        ArchiveRowsRepaired = "archive-rows-repaired",
+        /// A holder finds that no copy can fill a gap.
+        ArchiveGapFinalized = "archive-gap-finalized",
+        /// The coordinator moves a copy of the archive.
+        ArchiveHoldersChanged = "archive-holders-changed",
+        /// A query continues at another copy of the archive.
+        ArchiveQueryFailedOver = "archive-query-failed-over",
+        /// A holder reports that its copy has stopped for lack of space, or has resumed.
+        ArchiveStopReported = "archive-stop-reported",
     }
 }
 

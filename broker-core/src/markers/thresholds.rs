@@ -90,6 +90,12 @@ named_enum! {
         BacklogMemoryBytes = "backlog-memory-bytes",
         /// The retained messages that a subscription gets from a shard at a time.
         RetainedBatchMessages = "retained-batch-messages",
+        /// The interval of the archive's barriers and comparisons, of which its other intervals are multiples.
+        ArchiveIntervalMs = "archive-interval-ms",
+        /// The size up to which a queue of the archive is never deleted.
+        ArchiveQueueBytes = "archive-queue-bytes",
+        /// The imports that the archive's policy lists.
+        ArchiveImports = "archive-imports",
     }
 }
 
@@ -101,6 +107,7 @@ impl Threshold {
             Threshold::CleanQueueMessages => 4,
             // With a factor of 1, every segment would be sparse.
             Threshold::SparseFactor => 2,
+            Threshold::ArchiveIntervalMs => 300,
             _ => 1,
         }
     }

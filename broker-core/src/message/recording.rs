@@ -17,7 +17,7 @@ pub const RECORDING_ID: u32 = 262_144_001;
 pub const GAP_TOPIC: &str = "$SYS/recording/gap";
 
 /// The topic of the marker that a barrier appends to the queue of an archive's session.
-pub const BARRIER_TOPIC: &str = "$SYS/recording/barrier";
+pub(crate) const BARRIER_TOPIC: &str = "$SYS/recording/barrier";
 
 /// The message on [`BARRIER_TOPIC`], whose payload is `token` in little-endian order.
 pub(crate) fn barrier_marker(token: u64) -> Message {

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub mod characters;
 pub mod filter;
+pub mod filter_sets;
 pub(crate) mod level_tree;
 pub mod name;
 pub mod retained_topics;

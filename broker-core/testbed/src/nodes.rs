@@ -169,7 +169,7 @@ impl Testbed {
             Output::Snapshot(snapshot) => self.store_snapshot(node, snapshot),
             Output::SendPeer { peer, frame } => self.send_frame(node, peer.0, frame),
             Output::Event(event) => self.observe(node, TestbedEvent::Event(event)),
-            Output::Members { .. } | Output::MembersChanged { .. } => {}
+            Output::Members { .. } | Output::MembersChanged { .. } | Output::Archive(_) => {}
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The standard campaigns, which are part of `cargo test`. They test the broker alone, as a member
 //! of a cluster, and in every other architecture.
 //!
-//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, as in `ci/full`, they run
-//! 13,700, and also check that every fault has occurred, and that enough runs reach every coverage point,
+//! By default the campaigns run 3,600 seeds in all. With `QUORATE_CAMPAIGN=full`, as in `ci/full`, they run
+//! 15,700, and also check that every fault has occurred, and that enough runs reach every coverage point,
 //! marker and buggify point.
 //! Each checker must also have judged enough cases of each kind.
 
@@ -32,11 +32,18 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(300, 5_000));
-    // Five scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // Six scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
-        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway", "latency-budget"]
-            .contains(&task.family.name)
+        [
+            "backup-and-restore",
+            "bridged-sites",
+            "recorded-readings",
+            "lost-gateway",
+            "latency-budget",
+            "archived-readings",
+        ]
+        .contains(&task.family.name)
             && !task.regression
     });
     let swarms: Vec<PlannedRun> =
@@ -72,6 +79,12 @@ fn bridged_sites() {
 fn recorded_readings() {
     let family = families::find("recorded-readings").expect("the family exists");
     run("recorded readings", &campaign::tasks(0, short_or_full(22, 220), Some(family)));
+}
+
+#[test]
+fn archived_readings() {
+    let family = families::find("archived-readings").expect("the family exists");
+    run("archived readings", &campaign::tasks(0, short_or_full(500, 2_000), Some(family)));
 }
 
 #[test]

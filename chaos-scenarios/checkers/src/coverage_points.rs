@@ -4,6 +4,7 @@
 //! The full campaigns fail if fewer runs than `minimum_runs` reach a point. Points are
 //! either derived from the history, or are markers and buggify points of the core.
 
+mod archive;
 mod cluster;
 #[doc(hidden)]
 pub mod markers;
@@ -14,7 +15,7 @@ pub use cluster::MIXED;
 use crate::model::{Conn, DeliveryKind, Model, RecordIndex};
 use broker_core::event::{DropReason, Event};
 use sim::history::{DownReason, EventKind, Packet, QoS};
-use sim::scenario::FaultKind;
+use sim::scenario::{ArchiveCommand, FaultKind};
 use std::collections::BTreeMap;
 
 /// A coverage point, with a function that counts how often a run reached it.
@@ -120,6 +121,19 @@ const ALL: &[CoveragePoint] = &[
         name: "newer program went on with what an older one had written",
         count: upgrades::handed_on,
     },
+    CoveragePoint {
+        name: "archive export reported a gap",
+        count: |model| archive::exports(model, |export| !export.gaps.is_empty()),
+    },
+    CoveragePoint {
+        name: "archived readings deleted",
+        count: |model| archive::commands(model, |command| matches!(command, ArchiveCommand::Delete { .. })),
+    },
+    CoveragePoint {
+        name: "readings imported into the archive",
+        count: |model| archive::commands(model, |command| matches!(command, ArchiveCommand::Import { .. })),
+    },
+    CoveragePoint { name: "backup of the archive restored", count: archive::restores },
 ];
 
 /// The names of the coverage points that a single node can reach.

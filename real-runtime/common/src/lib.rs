@@ -15,7 +15,6 @@ pub mod duration;
 pub mod ending_groups;
 pub mod error;
 pub mod escape;
-pub mod filter_sets;
 pub mod help;
 pub mod mosquitto_conf;
 pub mod noun;
@@ -29,3 +28,5 @@ pub mod table;
 pub mod text_file;
 pub mod toml_depth;
 pub mod version;
+
+pub use broker_core::internal::topic::filter_sets;

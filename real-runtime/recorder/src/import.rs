@@ -1,8 +1,8 @@
 //! Reads a recorder's database or an archive's file, for an import.
 
-use crate::archive::{ArchiveError, ArchiveReader, Row, RowPage};
+use crate::archive::{ArchiveReader, FileError};
 use crate::export::{describe_utc, is_archive, scan_file};
-use quorate_common::admin_types::archive::{ArchiveGap, LATEST_MS};
+use broker_core::internal::archive::{ArchiveGap, CopyCoverage, GapReason, LATEST_MS, Row, RowPage};
 use quorate_common::error::Failure;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::xxh64;
@@ -21,8 +21,8 @@ pub struct ImportSource {
 pub struct ImportedFile {
     /// The gaps of a recorder, or the damage of an archive's file.
     pub warnings: Vec<String>,
-    /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.
-    pub coverage: Option<(String, Vec<ArchiveGap>)>,
+    /// If the file is a whole copy: the ID of its data set, and its extent.
+    pub coverage: Option<(String, CopyCoverage)>,
 }
 
 impl ImportSource {
@@ -45,7 +45,7 @@ impl ImportSource {
             return Ok(ImportedFile { warnings: self.read_recorded(send)?, coverage: None });
         };
         // Read this first, because a node may be adding rows to the file.
-        let mut coverage = view.coverage().map_err(|error| failure(&self.path, &error))?;
+        let mut coverage = view.state().map_err(|error| failure(&self.path, &error))?.coverage();
         let lost = view.read_intact(&mut |rows| send(rows).map(|()| true))?;
         let warning = lost.first().map(|first| {
             let (path, from) = (self.path.display(), describe_utc(first.from_ms));
@@ -53,8 +53,9 @@ impl ImportSource {
                 "{path} is damaged, so some of its readings from {from} on were left out; import another copy"
             )
         });
-        if let Some((_, gaps)) = &mut coverage {
-            gaps.extend(lost.into_iter().map(|gap| ArchiveGap { is_final: true, ..gap }));
+        if let Some((_, CopyCoverage { gaps, .. })) = &mut coverage {
+            let lost = lost.iter().map(|it| ArchiveGap::open(it.from_ms, it.to_ms, GapReason::Damaged));
+            gaps.extend(lost.map(|gap| ArchiveGap { is_final: true, ..gap }));
         }
         Ok(ImportedFile { warnings: warning.into_iter().collect(), coverage })
     }
@@ -84,6 +85,6 @@ impl ImportSource {
     }
 }
 
-fn failure(path: &Path, error: &ArchiveError) -> Failure {
+fn failure(path: &Path, error: &FileError) -> Failure {
     Failure::run(format!("cannot import {}: {error}", path.display()))
 }

@@ -1,14 +1,13 @@
 //! The records that the session passes to the database.
 
 use crate::redelivery::DeliveryKey;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::codec::packet::Publish;
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
+use broker_core::internal::archive::properties_json;
 use bytes::Bytes;
 use bytestring::ByteString;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// One change of the database.
@@ -82,10 +81,11 @@ impl ReadingRow {
             properties.user.iter().rposition(|(name, _)| has_arrival_times && name == ARRIVAL_PROPERTY);
         let arrived_ms = index.and_then(|index| properties.user.remove(index).1.parse().ok());
         // The expiry interval counts down, so a redelivery has another one.
-        let lasting = to_json(&properties, None);
+        let lasting = properties_json(&properties, None);
         let content = [topic.as_ref(), &payload[..], lasting.as_deref().unwrap_or_default().as_bytes()];
         let delivery = id.zip(arrived_ms).map(|(id, arrived_ms)| DeliveryKey::new(id, arrived_ms, &content));
-        let properties = properties.message_expiry_s.map_or(lasting, |left| to_json(&properties, Some(left)));
+        let properties =
+            properties.message_expiry_s.map_or(lasting, |left| properties_json(&properties, Some(left)));
         ReadingRow {
             // A slice would keep its whole read buffer alive, which the memory limit does not count.
             topic: ByteString::from(&*topic),
@@ -111,19 +111,6 @@ impl ReadingRow {
 /// See [`ReadingRow::is_text`].
 pub(crate) fn is_text(payload: &[u8]) -> bool {
     !payload.contains(&0) && str::from_utf8(payload).is_ok()
-}
-
-pub(crate) fn to_json(properties: &PublishProperties, expiry_s: Option<u32>) -> Option<String> {
-    let mut object = Map::new();
-    let mut add =
-        |name: &str, value: Option<Value>| object.extend(value.map(|value| (name.to_owned(), value)));
-    add("content_type", properties.content_type().map(|text| json!(text)));
-    add("correlation_data", properties.correlation_data().map(|data| json!(STANDARD.encode(data))));
-    add("message_expiry_s", expiry_s.map(Value::from));
-    add("payload_format", properties.payload_format.map(|format| json!(format as u8)));
-    add("response_topic", properties.response_topic().map(|text| json!(text)));
-    add("user", (!properties.user.is_empty()).then(|| json!(properties.user)));
-    (!object.is_empty()).then(|| Value::Object(object).to_string())
 }
 
 /// A reading of the recorder's two clocks.

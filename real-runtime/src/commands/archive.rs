@@ -19,7 +19,6 @@ use quorate_common::escape::shell_word;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
 use quorate_common::{duration, retention};
-use quorate_recorder::archive::cause;
 use quorate_recorder::export::describe_utc;
 use std::path::PathBuf;
 
@@ -195,5 +194,5 @@ fn copy_row(ArchiveCopy { node, status }: &ArchiveCopy) -> [String; 6] {
 
 fn gap_row(gap: &ArchiveGap) -> [String; 3] {
     let from = if gap.from_ms == 0 { "the beginning".to_owned() } else { describe_utc(gap.from_ms) };
-    [from, describe_utc(gap.to_ms), cause(gap.reason).to_owned()]
+    [from, describe_utc(gap.to_ms), gap.reason.to_string()]
 }

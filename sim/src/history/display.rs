@@ -132,6 +132,7 @@ impl fmt::Display for EventKind {
             EventKind::Backup(event) => event.fmt(f),
             EventKind::Bridge(event) => event.fmt(f),
             EventKind::Admin(event) => event.fmt(f),
+            EventKind::Archive(event) => event.fmt(f),
             EventKind::DiskSpace { node, bytes } => {
                 write!(f, "node {node} has at least {bytes} bytes of disk space for new messages")
             }

@@ -11,7 +11,7 @@ use super::permissions::NodePermissions;
 use super::protection::InjectedLimits;
 use super::segment_audit::SegmentAudit;
 use super::segment_io::SegmentIo;
-use super::trace::{trace_event, trace_input};
+use super::trace::{trace_archive_output, trace_event, trace_input};
 use crate::broker_factory::BrokerFactory;
 use crate::context::NodeEvent;
 use crate::history::EventKind;
@@ -497,6 +497,10 @@ impl Process {
                     cx.view.leaders.insert(*shard, cx.spec.node);
                 }
                 cx.context.record(EventKind::Broker { node: cx.spec.node, event });
+            }
+            Output::Archive(output) => {
+                trace_archive_output(cx.context, index, &output);
+                network.push(Output::Archive(output));
             }
             Output::SendClient { .. }
             | Output::CloseClient { .. }

@@ -1,6 +1,6 @@
 //! Node settings that are computed from a scenario.
 
-use super::{Action, BrokerOption, FaultKind};
+use super::{Action, Architecture, BrokerOption, FaultKind};
 use super::{NodeSpec, Scenario, Threshold};
 use broker_core::TopicFilter;
 use broker_core::ids::NodeId;
@@ -30,6 +30,17 @@ impl Scenario {
         self.faults_that_happen().any(|fault| fault.kind == FaultKind::AnnotateMessages { defaults: false })
     }
 
+    /// Whether the nodes of the first site run the archive: some [`FaultKind::Archive`] happens, and they are
+    /// not federated.
+    pub fn has_archive(&self) -> bool {
+        !matches!(self.architecture, Architecture::Federated(_))
+            && self.faults_that_happen().any(|fault| matches!(fault.kind, FaultKind::Archive { .. }))
+    }
+
+    pub(crate) fn has_archive_at(&self, node: NodeId) -> bool {
+        self.has_archive() && self.site_of(node) == 0
+    }
+
     /// The node's options for annotating messages, if the scenario enables that.
     pub(crate) fn message_options(&self, node: NodeId) -> Option<MessageOptions> {
         let mut options = MessageOptions::default();
@@ -37,7 +48,7 @@ impl Scenario {
             options
                 .upgrade_qos0
                 .push(TopicFilter::parse(&"$upgraded/#".into()).expect("the filter is valid"));
-        } else {
+        } else if !self.has_archive_at(node) {
             self.faults_that_happen()
                 .find(|fault| matches!(fault.kind, FaultKind::AnnotateMessages { .. }))?;
         }

@@ -10,6 +10,7 @@ mod targets;
 mod tests;
 
 use super::admin::{BridgeCommand, OperatorCommand};
+use super::archive::{ArchiveCommand, StoreFault};
 use super::options::BrokerOption;
 use crate::history::{ClientIndex, FaultId, QoS};
 use broker_core::FeatureLevel;
@@ -521,5 +522,20 @@ pub enum FaultKind {
     Mqtt31 {
         /// The client.
         client: ClientIndex,
+    },
+    /// The operator issues a command for the archive, if the node runs and is in the first site. Only a
+    /// scenario with this fault has an archive, unless its nodes are federated.
+    Archive {
+        /// The node that receives the command.
+        node: NodeId,
+        /// The command.
+        command: ArchiveCommand,
+    },
+    /// The store that keeps a node's copy of the archive has a fault.
+    ArchiveStore {
+        /// The node.
+        node: NodeId,
+        /// The fault.
+        fault: StoreFault,
     },
 }

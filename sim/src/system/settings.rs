@@ -141,7 +141,7 @@ impl BrokerSystem<'_> {
         revisions.iter().all(|revision| *revision == revisions[0] && Some(*revision) >= acknowledged)
     }
 
-    fn member_settings(&self, node: Node) -> Option<&Settings> {
+    pub(super) fn member_settings(&self, node: Node) -> Option<&Settings> {
         self.processes[node.0].as_deref().filter(|_| self.site(node) == 0)?.settings()
     }
 }

@@ -105,15 +105,15 @@ const LAYERS: [&[&str]; 13] = [
     &["base", "markers"],
     &["topic", "wal"],
     &["membership"],
-    &["auth", "codec", "event", "extension"],
-    &["view"],
+    &["admin_error", "auth", "codec", "event", "extension"],
+    &["archive", "view"],
     &["api", "message"],
     &["activity", "shard"],
     &["admin", "probe", "replication"],
     &["raft"],
     &["gateway"],
     &["architecture"],
-    &["backup", "bridge", "variants"],
+    &["archiver", "backup", "bridge", "variants"],
     &["broker"],
 ];
 

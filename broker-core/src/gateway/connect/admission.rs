@@ -229,7 +229,7 @@ impl ConnectAdmission {
         self.is_stopping = true;
     }
 
-    pub(in crate::gateway) fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping
     }
 

@@ -27,11 +27,11 @@ use crate::codec;
 use crate::codec::packet::{Connect, Packet, Version};
 use crate::codec::{Frame, Framer, ProtocolDialect, ReasonCode};
 use crate::event::Event;
-use crate::gateway::Gateway;
 use crate::gateway::client::ClientHandle;
 use crate::gateway::connection::{BridgeRole, Conn, ConnState};
 use crate::gateway::flow_control::backpressure::PauseReason;
 use crate::gateway::intent::ClientIntent;
+use crate::gateway::{Gateway, archive};
 use crate::message::annotation::ARRIVAL_PROPERTY;
 use crate::message::{DisallowedCharacter, SITE_PROPERTY, sites};
 use crate::probe::ProbeEvent;
@@ -48,9 +48,6 @@ use std::sync::Arc;
 /// The number of sockets accepted beyond `connections_max`, so that their clients can be refused
 /// with a CONNACK. Further sockets are closed without a response.
 const EXCESS_CONNECTIONS_MAX: usize = 64;
-
-/// The number of messages that the archive can store with one sync.
-const ARCHIVE_WINDOW: u16 = 1_024;
 
 /// The reason in the events for [`Decision::BadUserNameOrPassword`].
 pub const BAD_CREDENTIALS: &str = "the user name or password is wrong";
@@ -293,7 +290,7 @@ impl Gateway {
         let (attaching, mut will) = if role == Some(BridgeRole::Local) {
             (admission::admit_internal(connect, permissions, self.limits.inflight_max), None)
         } else if self.conns.get(id).is_some_and(|conn| conn.is_archive) {
-            (admission::admit_internal(connect, permissions, ARCHIVE_WINDOW), None)
+            (admission::admit_internal(connect, permissions, archive::WINDOW_MESSAGES), None)
         } else {
             self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?
         };
@@ -447,20 +444,15 @@ impl Gateway {
     }
 
     /// Opens the internal connection to the archive's durable `session`. An earlier one must have been closed.
-    /// Returns false if this node is shutting down.
-    pub(crate) fn open_for_archive(&mut self, id: ConnId, session: ByteString) -> bool {
-        if self.admission.is_stopping() {
-            return false;
-        }
+    pub(crate) fn open_for_archive(&mut self, id: ConnId, session: ByteString) {
         let mut connect = Connect { clean_start: false, ..Connect::new(Version::V5, session) };
         connect.properties.session_expiry_s = Some(NEVER_S);
-        self.shared.archive = Default::default();
+        self.shared.archive.reset(id);
         let conn = self.add(id, "archive".to_owned(), false);
         conn.is_archive = true;
         conn.version = Some(Version::V5);
         conn.state = ConnState::Authenticating(Box::new(connect));
         self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
-        true
     }
 
     /// Starts the delivery to a bridge, with at most `window` messages in flight.

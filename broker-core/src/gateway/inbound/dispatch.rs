@@ -36,7 +36,7 @@ impl ClientHandle<'_> {
         Ok(())
     }
 
-    pub(super) fn on_puback(&mut self, ack: &Ack) {
+    pub(in crate::gateway) fn on_puback(&mut self, ack: &Ack) {
         self.complete(ack.id, |window| window.on_puback(ack.id));
     }
 
@@ -106,7 +106,7 @@ impl ClientHandle<'_> {
         self.complete(packet, |window| window.on_pubcomp(packet));
     }
 
-    pub(super) fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
+    pub(in crate::gateway) fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
         for requested in subscribe.filters {
             let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
@@ -209,7 +209,10 @@ impl ClientHandle<'_> {
         Ok(filter.owned())
     }
 
-    pub(super) fn on_unsubscribe(&mut self, unsubscribe: &Unsubscribe) -> Result<(), ConnRefusal> {
+    pub(in crate::gateway) fn on_unsubscribe(
+        &mut self,
+        unsubscribe: &Unsubscribe,
+    ) -> Result<(), ConnRefusal> {
         let filters = unsubscribe.filters.iter().map(|text| parse_filter(text).map(Ok));
         let filters = filters.collect::<Result<Vec<_>, ConnRefusal>>()?;
         self.expect_copies(&mut std::iter::empty());

@@ -497,6 +497,11 @@ impl ClientHandle<'_> {
                 self.schedule_delivery();
                 Ok(())
             }
+            ResponseKind::SubAck(_) | ResponseKind::UnsubAck(_) if self.conn.is_archive => {
+                self.shared.archive.push_response(self.id, reasons);
+                self.on_suback_sent();
+                Ok(())
+            }
             ResponseKind::SubAck(id) => {
                 let properties = self.ack_properties(&reasons);
                 self.send(Packet::SubAck(SubAck { id, properties, reasons }))?;

@@ -235,7 +235,7 @@ impl ClientHandle<'_> {
             let buffered = self.conn.send_buffer.bytes();
             let is_archive = self.conn.is_archive;
             let has_space = if is_archive {
-                self.shared.archive.has_space()
+                self.shared.archive.has_space(self.id)
             } else {
                 buffered <= self.send_high_watermark()
             };
@@ -277,7 +277,11 @@ impl ClientHandle<'_> {
                     let (id, offset) = (cursor.window.next_id(), queued.offset);
                     cursor.window.send_publish(QoS::AtLeastOnce);
                     let message = Message::clone(message);
-                    self.shared.archive.push(ArchiveDelivery { id, shard, position, offset, message });
+                    self.shared.archive.push(
+                        self.id,
+                        ArchiveDelivery { id, shard, position, offset, message },
+                        self.limits,
+                    );
                 }
                 PendingPacket::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
                     let corrected = queue.corrected(queued, message);

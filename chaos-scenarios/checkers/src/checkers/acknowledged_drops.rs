@@ -10,7 +10,7 @@ use sim::history::QoS;
 /// Exemptions:
 /// - Runs that may lose acknowledged data, runs outside the simulator, and runs in which `backlog.when_full`
 ///   allows drops.
-/// - A message that may predate feature level 7, or was sent more than once.
+/// - A message that may predate feature level 7, was sent more than once, or is on a topic of the archive.
 /// - The queue of a session that may be clean or subscribes with QoS 0, and of a group with such a member.
 /// - The queue of a session that may not read one of its topics, because a locked queue refuses nothing.
 /// - In a federated architecture, a queue at another node than the publisher's.
@@ -51,6 +51,7 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
         let is_judged = is_judged!(model, "drops from full queues",
             !model.has_lossless_queues(sent) => "the message may predate feature level 7",
             message.sent.len() > 1 => "the message was resent",
+            model.archive.may_record(message.topic.as_str()) => "the archive may have taken the message",
             owners().next().is_none() || owners().any(|(lifetime, sub)| !has_durable_queue(model, lifetime, sub))
                 => "a session may be clean, or subscribes with QoS 0",
             message.retain && owners().any(|(_, sub)| sub.granted().is_none_or(|(granted, _)| granted > sent))

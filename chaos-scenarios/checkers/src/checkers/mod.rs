@@ -9,6 +9,7 @@
 mod acknowledged_drops;
 mod acknowledgements;
 mod admin;
+mod archive;
 mod backpressure;
 pub(crate) mod backup;
 mod bridges;
@@ -238,10 +239,14 @@ pub const ALL: &[Checker] = &[
     messages::RECORDING_COMPLETE,
     acknowledged_drops::QUEUED_OR_REFUSED,
     locked_backlog::BACKLOG_SURVIVES_REVOCATION,
+    archive::EXPORT_IS_COMPLETE,
+    archive::DELETIONS_ARE_EXACT,
+    archive::GAPS_ARE_NECESSARY,
+    archive::ARCHIVE_RECOVERS,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
-/// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
+/// state and of the archive apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
 const ACROSS_BRIDGES: [u8; 27] = [
     delivery::NO_ACKNOWLEDGED_LOSS.number,
@@ -297,14 +302,21 @@ pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
 /// Whether a `violation` of the invariant with this `number` shows only a lack of progress.
 pub fn is_liveness_failure(number: u8, violation: &Violation) -> bool {
     number == CONVERGES
+        || number == archive::ARCHIVE_RECOVERS.number
         || state::is_liveness(number)
         || (number == outcomes::END_TO_END_OUTCOMES.number && outcomes::is_trying(violation))
+}
+
+/// Whether the invariant with this `number` is about the archive.
+pub fn is_about_archive(number: u8) -> bool {
+    (archive::EXPORT_IS_COMPLETE.number..=archive::ARCHIVE_RECOVERS.number).contains(&number)
 }
 
 /// Whether the checker with this number can judge the run as a whole.
 pub fn applies(model: &Model<'_>, number: u8) -> bool {
     model.scenario.bridge_count() == 0
         || ACROSS_BRIDGES.contains(&number)
+        || is_about_archive(number)
         || state::is_safety(number)
         || state::is_liveness(number)
 }

@@ -96,6 +96,12 @@ pub(super) const ALL: &[CoveragePoint] = &[
         name: "damaged directory salvaged",
         count: |model| salvages(model, |it| it.damage.is_some()),
     },
+    CoveragePoint {
+        name: "archive export continued at another copy",
+        count: |model| {
+            super::archive::exports(model, |export| export.sources.windows(2).any(|it| it[0] != it[1]))
+        },
+    },
 ];
 
 fn salvages(model: &Model<'_>, is_wanted: fn(&SalvageReport) -> bool) -> usize {

@@ -15,6 +15,8 @@ enum MarkerArchitectures {
     /// The architectures without Raft replication: a standalone node, or a federation of such nodes.
     Standalone,
     Ownership,
+    /// The architectures that can have an archive.
+    Unfederated,
     /// Federations in which sessions migrate.
     Routes,
 }
@@ -28,6 +30,9 @@ impl MarkerArchitectures {
             }
             (MarkerArchitectures::Ownership, architecture) => {
                 matches!(architecture, Architecture::Ownership { .. })
+            }
+            (MarkerArchitectures::Unfederated, architecture) => {
+                !matches!(architecture, Architecture::Federated(_))
             }
             (MarkerArchitectures::Routes, Architecture::Federated(federation)) => {
                 federation.policy == RoutingPolicy::Routes
@@ -60,6 +65,8 @@ impl CoverageSource {
                 | Marker::UnloggedRetryDeduplicated,
             )
             | CoverageSource::Buggify(BuggifyPoint::DeclineDelegation) => 2,
+            // These need an archive, and a fault of its store or a change of the members.
+            CoverageSource::Marker(marker) if marker.name().starts_with("archive-") => 1,
             // Only one seed in 50 has a bridge.
             CoverageSource::Marker(marker) if marker.name().contains("bridge") => 1,
             CoverageSource::Buggify(point) if point.name().contains("bridge") => 2,
@@ -111,6 +118,10 @@ impl CoverageSource {
                 | Marker::MessageSegmentDeleting
                 | Marker::MessageSegmentCompacting,
             ) => MarkerArchitectures::All,
+            // The archive's other markers need several copies.
+            CoverageSource::Marker(
+                Marker::ArchiveFileDamaged | Marker::ArchiveGapFinalized | Marker::ArchiveStopReported,
+            ) => MarkerArchitectures::Unfederated,
             CoverageSource::Marker(Marker::LazyCommit) => MarkerArchitectures::Standalone,
             CoverageSource::Marker(marker) if marker.name().starts_with("migration-") => {
                 MarkerArchitectures::Routes

@@ -10,6 +10,7 @@ use super::{Delivery, DeliveryStatus, Model, RecordIndex, expected_deliveries};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
+use broker_core::internal::base::ids::is_archive;
 use sim::history::{MessageId, Packet, QoS};
 use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,9 @@ pub(super) fn attribute(model: &mut Model<'_>) {
     }
     let mut reports: BTreeMap<&str, Vec<(RecordIndex, u64)>> = BTreeMap::new();
     for (index, _, event) in model.events() {
-        if let Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull } = event {
+        if let Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull } = event
+            && !is_archive(client_id)
+        {
             reports.entry(client_id).or_default().push((index, *count));
         }
     }

@@ -35,8 +35,8 @@ const ELECTION: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct FaultTimeline<'a> {
     pub(super) scenario: &'a Scenario,
-    /// The faults, each with the time during which it was active. Administrative commands and changes of the
-    /// settings are omitted, because they must not disturb anything but their targets.
+    /// The faults, each with the time during which it was active. Administrative commands, changes of the
+    /// settings and the archive's faults are omitted, because they must not disturb anything but their targets.
     pub windows: Vec<FaultWindow<'a>>,
     pub(crate) admin: AdminLog<'a>,
     /// When nodes went down, in order.
@@ -148,6 +148,8 @@ impl<'a> FaultTimeline<'a> {
                                 | FaultKind::Configure { .. }
                                 | FaultKind::Mqtt31 { .. }
                                 | FaultKind::Admin { .. }
+                                | FaultKind::Archive { .. }
+                                | FaultKind::ArchiveStore { .. }
                                 | FaultKind::ChangeSettings { .. }
                         )
                     {

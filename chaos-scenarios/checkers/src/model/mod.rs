@@ -6,6 +6,7 @@
 //! later. Each derived fact therefore states whether it surely holds or only may hold.
 
 pub(crate) mod admin;
+pub(crate) mod archive;
 pub(crate) mod availability;
 pub(crate) mod bridges;
 mod connections;
@@ -39,11 +40,13 @@ pub(crate) use tenure::{garbled_at, held_until};
 pub use writes::RetainedWrite;
 
 use crate::case_counter::CaseCounter;
+use archive::ArchiveLog;
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{ConnId, NodeId};
+use broker_core::internal::base::ids::is_archive;
 use broker_core::internal::message::is_node;
 use broker_core::time::Instant;
 use sim::history::{ClientIndex, EventKind, History, MessageId, Packet, Record};
@@ -96,6 +99,8 @@ pub struct Model<'a> {
     pub expected: Vec<ExpectedDelivery>,
     /// The largest payload that anybody sent, in bytes.
     pub payload_bytes_max: u64,
+    /// The archive's commands, policies and rows.
+    pub(crate) archive: ArchiveLog<'a>,
     /// The cases that the running checker has judged or exempted.
     pub(crate) cases: CaseCounter,
 }
@@ -127,6 +132,7 @@ impl<'a> Model<'a> {
             writes: writes::read(history),
             expected: Vec::new(),
             payload_bytes_max: payload_bytes_max(history),
+            archive: ArchiveLog::new(scenario, history),
             cases: CaseCounter::default(),
         };
         model.subs = subscriptions::read(&model);
@@ -354,6 +360,8 @@ fn drops(history: &History) -> RecordedDrops<'_> {
             && let Some(tag) = MessageId::parse(payload)
             // QoS 0 may be lost in transit under the same conditions whether or not a node records it.
             && *reason != DropReason::InTransit
+            // The archive's sessions have no client, and report their drops as gaps.
+            && !client_id.as_deref().is_some_and(is_archive)
         {
             // A message that was dropped on its way to another node reaches none of that node's clients.
             let client_id = client_id.as_deref().filter(|client_id| !is_node(client_id));

@@ -3,7 +3,10 @@
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use chaos_checkers::model::{Conn, Model, Publication, SubscribedFilter};
-use sim::history::{AdminEvent, ConnAck, EventKind, Packet, Publish, QoS, Will};
+use sim::history::{
+    AdminEvent, ArchiveAnswer, ArchiveEvent, ArchivedReading, ConnAck, EventKind, Packet, Publish, QoS,
+    RowChange, Will,
+};
 use sim::scenario::{BrokerOption, FaultKind};
 use std::collections::BTreeMap;
 
@@ -46,6 +49,25 @@ impl<'a> RunEvidence<'a> {
 
     pub(super) fn admin(&self, test: fn(&AdminEvent) -> bool) -> bool {
         self.record(|kind| matches!(kind, EventKind::Admin(event) if test(event)))
+    }
+
+    fn archive(&self, test: impl Fn(&ArchiveEvent) -> bool) -> bool {
+        self.record(|kind| matches!(kind, EventKind::Archive(event) if test(event)))
+    }
+
+    /// Whether a command for the archive succeeded with an answer that passes the `test`.
+    pub(super) fn archive_answered(&self, test: fn(&ArchiveAnswer) -> bool) -> bool {
+        self.archive(
+            |event| matches!(event, ArchiveEvent::Answered { result: Ok(answer), .. } if test(answer)),
+        )
+    }
+
+    /// Whether a store of the archive gained or lost a reading that passes the `test`, in the `wanted` way.
+    pub(super) fn stored(&self, wanted: RowChange, test: fn(&ArchivedReading) -> bool) -> bool {
+        self.archive(|event| match event {
+            ArchiveEvent::Stored { change, readings, .. } => *change == wanted && readings.iter().any(test),
+            _ => false,
+        })
     }
 
     /// Whether a node reported a limit whose name contains `name`.

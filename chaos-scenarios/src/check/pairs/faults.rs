@@ -2,7 +2,7 @@
 
 use super::evidence::RunEvidence;
 use broker_core::event::Event;
-use sim::history::DownReason;
+use sim::history::{DownReason, RowChange};
 use sim::scenario::FaultKind;
 
 const CRASH: &str = "fault: process exit";
@@ -12,6 +12,7 @@ const SLOW_DISK: &str = "fault: slow disk";
 const DISK_ERROR: &str = "fault: disk error";
 const FULL_DISK: &str = "fault: full disk";
 const LOST_DATA: &str = "fault: lost or bad data";
+const ARCHIVE_STORE: &str = "fault: bad archive store";
 const MEMORY: &str = "fault: low memory";
 const CLOCK: &str = "fault: wrong clock";
 const PARTITION: &str = "fault: partition";
@@ -19,7 +20,7 @@ const BAD_LINK: &str = "fault: bad peer link";
 const CLIENT_NETWORK: &str = "fault: bad client link";
 const CLIENT: &str = "fault: failing client";
 
-pub(super) const CLASSES: [&str; 13] = [
+pub(super) const CLASSES: [&str; 14] = [
     CRASH,
     POWER_LOSS,
     PAUSE,
@@ -27,6 +28,7 @@ pub(super) const CLASSES: [&str; 13] = [
     DISK_ERROR,
     FULL_DISK,
     LOST_DATA,
+    ARCHIVE_STORE,
     MEMORY,
     CLOCK,
     PARTITION,
@@ -68,6 +70,7 @@ fn class(run: &RunEvidence<'_>, kind: &FaultKind) -> Option<&'static str> {
         | F::RestoreCopy { .. }
         | F::PermanentFailure { .. }
         | F::Replace { lost: true, .. } => Some(LOST_DATA),
+        F::ArchiveStore { .. } => run.stored(RowChange::Recorded, |_| true).then_some(ARCHIVE_STORE),
         F::MemoryPressure { .. } => Some(MEMORY),
         F::WallJump { .. } | F::ClockRate { .. } => Some(CLOCK),
         F::PeerBlock { .. }
@@ -107,6 +110,7 @@ fn class(run: &RunEvidence<'_>, kind: &FaultKind) -> Option<&'static str> {
         | F::AdministerBridges { .. }
         | F::ChangeSettings { .. }
         | F::Admin { .. }
+        | F::Archive { .. }
         | F::AnnotateMessages { .. }
         | F::Configure { .. }
         | F::Mqtt31 { .. }

@@ -6,7 +6,7 @@ use super::evidence::RunEvidence;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use chaos_checkers::coverage_points::MIXED;
-use sim::history::{AdminEvent, BackupEvent, EventKind, Packet, QoS};
+use sim::history::{AdminEvent, ArchiveAnswer, BackupEvent, EventKind, Packet, QoS, RowChange};
 use sim::scenario::BrokerOption;
 
 /// A behaviour of the broker core that clients or operators can observe.
@@ -160,6 +160,16 @@ pub const FEATURES: &[BrokerFeature] = &[
     row("outgoing bridges", |run| run.crossed_bridge(0)).with(&["bridge"]),
     row("incoming bridges", |run| run.crossed_bridge(1)),
     row("dead letters", |run| run.reached("marker: bridge-dead-letter-writing")),
+    // The archive.
+    row("archive recording", |run| run.stored(RowChange::Recorded, |_| true)),
+    row("archive exports", |run| {
+        run.archive_answered(
+            |it| matches!(it, ArchiveAnswer::Exported(export) if !export.readings.is_empty()),
+        )
+    }),
+    row("archive repair", |run| run.reached("marker: archive-rows-repaired")),
+    row("archive deletions", |run| run.archive_answered(|it| matches!(it, ArchiveAnswer::Deleted(_)))),
+    row("archive imports", |run| run.stored(RowChange::Inserted, |reading| reading.id < 0)),
 ];
 
 /// The pairs that no cluster can have, each in the order of [`FEATURES`].

@@ -3,8 +3,8 @@
 use broker_core::time::Instant;
 use sim::history::{QoS, Subscription, Version};
 use sim::scenario::{
-    Action, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, NodeSpec, PublishSpec, RandomRange,
-    Scenario,
+    Action, ArchiveCommand, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, FaultKind, NodeSpec,
+    PublishSpec, RandomRange, Scenario, StoreFault,
 };
 
 /// Simplifies a scenario in one respect.
@@ -37,12 +37,54 @@ pub(super) fn edits(scenario: &Scenario) -> Vec<Simplification> {
             }));
         }
     }
+    for (index, fault) in scenario.faults.iter().enumerate() {
+        for kind in simpler_archive_faults(&fault.kind) {
+            edits.push(Box::new(move |scenario| scenario.faults[index].kind = kind.clone()));
+        }
+    }
     for index in 0..scenario.steps.len() {
         for edit in action_edits() {
             edits.push(Box::new(move |scenario| edit(&mut scenario.steps[index].action)));
         }
     }
     edits
+}
+
+/// Simpler variants of a command for the archive, or of a fault of its store.
+fn simpler_archive_faults(kind: &FaultKind) -> Vec<FaultKind> {
+    match kind {
+        FaultKind::Archive { node, command } => {
+            let commands = simpler_commands(command.clone()).into_iter();
+            commands.map(|command| FaultKind::Archive { node: *node, command }).collect()
+        }
+        FaultKind::ArchiveStore { node, fault: StoreFault::DamageRows(2..) } => {
+            vec![FaultKind::ArchiveStore { node: *node, fault: StoreFault::DamageRows(1) }]
+        }
+        FaultKind::ArchiveStore { node, fault: StoreFault::HideRows(2..) } => {
+            vec![FaultKind::ArchiveStore { node: *node, fault: StoreFault::HideRows(1) }]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn simpler_commands(command: ArchiveCommand) -> Vec<ArchiveCommand> {
+    match command {
+        ArchiveCommand::AddFilter { filter, keep_s: Some(_) } => {
+            vec![ArchiveCommand::AddFilter { filter, keep_s: None }]
+        }
+        ArchiveCommand::Delete { filter, age_max_ms: Some(_) } => {
+            vec![ArchiveCommand::Delete { filter, age_max_ms: None }]
+        }
+        ArchiveCommand::Export { partial, age_max_ms } if partial || age_max_ms.is_some() => {
+            vec![ArchiveCommand::Export { partial: false, age_max_ms: None }]
+        }
+        // The smaller import comes last, so that the larger one cannot replace it.
+        ArchiveCommand::Import { topic, readings, age_s } if readings > 1 => {
+            let import = |readings| ArchiveCommand::Import { topic: topic.clone(), readings, age_s };
+            vec![import(readings / 2), import(1)]
+        }
+        _ => Vec::new(),
+    }
 }
 
 fn node_edits() -> Vec<fn(&mut NodeSpec)> {

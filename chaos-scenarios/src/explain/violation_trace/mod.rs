@@ -10,8 +10,9 @@
 //! - The account ends when the violation is established, and says nothing about later times.
 //!
 //! Federated architectures, bridged sites, restored backups and engines other than the simulator's own
-//! (`des`) have no account.
+//! (`des`) have no account. A violation in the archive has one that follows its reading to each copy.
 
+mod archive;
 mod faults;
 mod frames;
 mod path;
@@ -30,9 +31,10 @@ use super::established::established_at;
 use crate::check::trial::{self, TrialResult};
 use crate::generate::families::ScenarioFamily;
 use crate::generate::seeded_bugs::SeededBug;
+use archive::ReadingPath;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use chaos_checkers::checkers::CAUSE_SEPARATOR;
+use chaos_checkers::checkers::{CAUSE_SEPARATOR, is_about_archive};
 use chaos_checkers::model::Model;
 use path::MessagePath;
 use recording::TraceRecording;
@@ -57,7 +59,7 @@ const LOSSES_MAX: usize = 3;
 /// A trace of what happened inside the broker to the messages, session or request that a violation names.
 #[derive(Clone, Debug)]
 pub struct ViolationTrace {
-    /// The steps that the report shows, in chronological order.
+    /// The steps that the report shows, in chronological order. The archive's steps are grouped by node.
     steps: Vec<TraceStep>,
     /// The number of steps that were left out to keep the report short.
     omitted: usize,
@@ -104,6 +106,11 @@ impl ViolationTrace {
         outcome: &RunOutcome,
         factory: &dyn BrokerFactory,
     ) -> Option<ViolationTrace> {
+        if let Some(finding) = trial.finding().filter(|it| is_about_archive(it.number)) {
+            let model = Model::new(scenario, &outcome.history);
+            let ReadingPath { steps, omitted, summary } = ReadingPath::follow(&model, &finding.violation);
+            return Some(ViolationTrace { steps, omitted, summary });
+        }
         // The trace of a livelock is too long to keep.
         let is_endless = outcome.stats.events > RunOptions::default().events_max;
         if is_endless

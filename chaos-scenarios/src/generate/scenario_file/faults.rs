@@ -1,5 +1,6 @@
 //! The `[[fault]]` tables.
 
+use super::archive;
 use super::fields::{EnumCodec, TableVisitor};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, RangeCodec};
@@ -412,6 +413,14 @@ pub(super) fn visit_kind(fields: &mut TableVisitor<'_>, kind: &mut FaultKind, ta
         FaultKind::Admin { node, command } => {
             visit_node(fields, node, targets);
             visit_command(fields, command, clients);
+        }
+        FaultKind::Archive { node, command } => {
+            visit_node(fields, node, targets);
+            archive::visit_command(fields, command);
+        }
+        FaultKind::ArchiveStore { node, fault } => {
+            visit_node(fields, node, targets);
+            archive::visit_store_fault(fields, fault);
         }
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));

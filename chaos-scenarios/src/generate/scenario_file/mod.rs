@@ -18,6 +18,7 @@
 //! # Ok::<(), String>(())
 //! ```
 
+mod archive;
 mod clients;
 mod diagnostic;
 mod document;

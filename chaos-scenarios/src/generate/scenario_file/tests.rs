@@ -36,7 +36,8 @@ fn json(scenario: &Scenario) -> String {
 fn scenarios_of_all_stories_load_back_unchanged_under_the_same_rules() {
     let mut failures = Vec::new();
     for family in all_families() {
-        for seed in 0..if family.name.ends_with("swarm") && !family.is_guided() { 20 } else { 2 } {
+        let is_varied = family.name.ends_with("swarm") || family.name == "archived-readings";
+        for seed in 0..if is_varied && !family.is_guided() { 20 } else { 2 } {
             let scenario = family.scenario(seed);
             let file = match to_toml(&scenario, SeededBug::None).and_then(|text| parse(&text)) {
                 Ok(file) => file,

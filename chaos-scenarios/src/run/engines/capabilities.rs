@@ -73,6 +73,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::AdministerBridges { .. }
         | FaultKind::ChangeSettings { .. }
         | FaultKind::Admin { .. }
+        | FaultKind::Archive { .. }
+        | FaultKind::ArchiveStore { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

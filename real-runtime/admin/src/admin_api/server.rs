@@ -4,8 +4,7 @@ use super::access::password_tags::PasswordTagSync;
 use super::access_control::{Peer, SharedTokenChecker};
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
-use super::archive_state::ArchiveState;
-use super::archive_state::copy::ArchiveFile;
+use super::archive::ArchiveFile;
 use super::cluster::ClusterApi;
 use super::response::ApiBody;
 use super::socket::{self, SocketFile};
@@ -72,7 +71,6 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         cluster,
         activity: AntiEntropy::default(),
         activity_file: activity_file.clone(),
-        archive: ArchiveState::new(&config),
         admission: net.admission().clone(),
         device_summary: None.into(),
         guard,

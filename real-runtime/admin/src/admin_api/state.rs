@@ -3,7 +3,6 @@
 use super::access_control::SharedTokenChecker;
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
-use super::archive_state::ArchiveState;
 use super::cluster::ClusterApi;
 use quorate_common::admin_types::v1::devices::DeviceSummary;
 use quorate_common::config::{Config, Listeners};
@@ -19,7 +18,6 @@ pub(super) struct ApiServer {
     pub(super) cluster: ClusterApi<ProductionNet>,
     pub(super) activity: AntiEntropy,
     pub(super) activity_file: Rc<ActivityFile>,
-    pub(super) archive: ArchiveState,
     /// The limits on new connections of each address, which also apply to logins over HTTP.
     pub(super) admission: ConnectionLimiter,
     /// The last summary of the devices, and when it expires.

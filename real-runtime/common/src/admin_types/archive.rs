@@ -4,106 +4,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The end of the year 9999, which stands for a period without an end.
-pub const LATEST_MS: i64 = 253_402_300_799_999;
+pub use broker_core::internal::archive::{
+    ArchiveFilter, ArchiveGap, ArchiveImport, ArchivePolicy, ArrivalPeriod, CopyId, Deletion,
+    DeletionSelector, GapReason, ImportCoverageRequest, ImportResult, ImportedPage, LATEST_MS, ReadingCount,
+    RetentionRule,
+};
+
 /// The HTTP trailer with the warnings of a download: a JSON array of strings, percent-encoded.
 pub const WARNINGS_TRAILER: &str = "quorate-warnings";
-
-/// The replicated setting of the archive.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct ArchivePolicy {
-    /// A random name of the data set, which is part of its file names.
-    pub id: String,
-    /// The members that keep a copy.
-    pub holders: Vec<u32>,
-    /// The topics that are being archived.
-    pub filters: Vec<ArchiveFilter>,
-    /// The latest filters that were removed.
-    pub removed_filters: Vec<String>,
-    /// The retentions of removed filters, which still apply to their readings.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub removed_retentions: Vec<RetentionRule>,
-    /// The deletions, which each copy carries out once.
-    pub deletions: Vec<Deletion>,
-    /// The latest imports. The first one also covers the periods of all earlier ones.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub imports: Vec<ArchiveImport>,
-    /// When the first filter took effect.
-    pub started_ms: Option<i64>,
-    /// The time from which the ages of readings are measured.
-    pub retention_ms: i64,
-}
-
-/// A finished import. A copy that has not stored it has a gap in its period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ArchiveImport {
-    /// A random number.
-    pub id: u64,
-    /// The arrival times of its readings.
-    pub period: ArrivalPeriod,
-}
-
-/// The earliest and the latest arrival time of some readings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ArrivalPeriod {
-    /// The earliest time.
-    pub from_ms: i64,
-    /// The latest time.
-    pub to_ms: i64,
-}
-
-impl ArrivalPeriod {
-    /// The shortest period that covers both.
-    #[must_use]
-    pub fn union(self, other: Self) -> Self {
-        ArrivalPeriod { from_ms: self.from_ms.min(other.from_ms), to_ms: self.to_ms.max(other.to_ms) }
-    }
-}
-
-impl ArchivePolicy {
-    /// The length of [`ArchivePolicy::imports`] at most.
-    pub const IMPORTS_MAX: usize = 16;
-
-    /// Lists `import`. A copy that has missed an import which no longer fits has missed the next one too.
-    pub fn add_import(&mut self, import: ArchiveImport) {
-        self.imports.push(import);
-        if self.imports.len() > Self::IMPORTS_MAX {
-            let oldest = self.imports.remove(0);
-            self.imports[0].period = self.imports[0].period.union(oldest.period);
-        }
-    }
-}
-
-/// A filter of the archive.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ArchiveFilter {
-    /// The topic filter.
-    pub filter: String,
-    /// The age in seconds at which readings are deleted. Null keeps them for ever.
-    pub keep_s: Option<u32>,
-    /// Whether `keep_s` also applies inside a wider filter with a longer retention. False for a retention that was
-    /// set before feature level 7.
-    #[serde(default)]
-    pub overrides_wider: bool,
-    /// When the filter was requested.
-    pub added_ms: i64,
-    /// When the reachable holders had subscribed. Null until then.
-    pub since_ms: Option<i64>,
-}
-
-/// The retention of a current or a removed filter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RetentionRule {
-    /// The topic filter.
-    pub filter: String,
-    /// The age in seconds at which readings are deleted. Null keeps them for ever.
-    pub keep_s: Option<u32>,
-    /// Whether `keep_s` also applies inside a wider filter with a longer retention.
-    pub overrides_wider: bool,
-    /// When the filter was removed. The rule applies to the readings from before that.
-    pub removed_ms: Option<i64>,
-}
 
 /// Chooses between a change and its preview.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -111,24 +19,6 @@ pub struct RetentionRule {
 pub struct DryRun {
     /// Only counts the readings that the request would delete.
     pub dry_run: bool,
-}
-
-/// The readings that a change deletes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ReadingCount {
-    /// Their number.
-    pub readings: u64,
-    /// The number of their topics.
-    pub topics: u64,
-    /// Whether there may be more, because no copy is complete, or because counting would take too long.
-    pub is_lower_bound: bool,
-}
-
-impl ReadingCount {
-    /// Whether the change certainly deletes no reading.
-    pub fn is_zero(&self) -> bool {
-        self.readings == 0 && !self.is_lower_bound
-    }
 }
 
 /// The result of adding a filter, or of changing its retention.
@@ -153,17 +43,6 @@ pub struct ReadingsDeleted {
     pub warnings: Vec<String>,
 }
 
-/// Names one deletion.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "DeletionName")]
-pub struct DeletionSelector {
-    /// Its exact topic filter.
-    pub filter: String,
-    /// Its `requested_ms`. It is needed if several deletions have this filter.
-    pub id: Option<i64>,
-}
-
 /// The request to add a filter, or to change its retention.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -180,67 +59,6 @@ pub struct NewArchiveFilter {
 pub struct ArchiveFilterName {
     /// The topic filter.
     pub filter: String,
-}
-
-/// Deleted readings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Deletion {
-    /// Their topic filter.
-    pub filter: String,
-    /// The first arrival time.
-    pub since_ms: i64,
-    /// The end of the arrival times, which is excluded.
-    pub until_ms: i64,
-    /// The time of the request, which the cluster sets. It tells two deletions of the same readings apart.
-    #[serde(default)]
-    pub requested_ms: i64,
-}
-
-/// A period whose readings can be missing. It includes both ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ArchiveGap {
-    /// The start.
-    pub from_ms: i64,
-    /// The end.
-    pub to_ms: i64,
-    /// The cause.
-    pub reason: GapReason,
-    /// Whether no other copy has the readings either.
-    pub is_final: bool,
-}
-
-/// The cause of a gap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum GapReason {
-    /// The archive or a filter was not in effect yet. Nothing is missing, so such a gap is not reported.
-    Starting,
-    /// The copy did not exist.
-    NoCopy,
-    /// The copy had not subscribed to a new filter.
-    NotSubscribed,
-    /// The copy's session and its queue were deleted.
-    SessionLost,
-    /// An older state was put back.
-    Restored,
-    /// The copy's queue was full.
-    QueueFull,
-    /// The copy had reached its disk budget.
-    DiskBudget,
-    /// The file was damaged.
-    Damaged,
-    /// Readings had expired on arrival, because a node's clock was wrong.
-    WrongClock,
-    /// The copy has not stored the readings of an import.
-    MissedImport,
-}
-
-impl ArchiveGap {
-    /// The length of the part that lies in the period from `since_ms` to before `until_ms`.
-    pub fn overlap_ms(&self, since_ms: i64, until_ms: i64) -> i64 {
-        (self.to_ms + 1).min(until_ms).saturating_sub(self.from_ms.max(since_ms)).max(0)
-    }
 }
 
 /// The state of one member's copy.
@@ -429,47 +247,4 @@ pub struct ArchivedTopics {
     pub topics: Vec<String>,
     /// The number of all such topics.
     pub total: u64,
-}
-
-/// The result of an import.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Imported")]
-pub struct ImportResult {
-    /// The readings that were new.
-    pub added: u64,
-    /// The readings that the archive already had.
-    pub known: u64,
-    /// The readings that retention or a deletion excludes.
-    pub excluded: u64,
-}
-
-/// The result of one step of an import.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct ImportedPage {
-    /// The counts of the copy that has lacked the fewest readings.
-    pub counts: ImportResult,
-    /// The holders that have stored the readings.
-    pub nodes: Vec<u32>,
-}
-
-/// The end of an import.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ImportCoverageRequest {
-    /// The holders that have stored all its readings.
-    pub nodes: Vec<u32>,
-    /// The arrival times of its readings, if it has any.
-    pub period: Option<ArrivalPeriod>,
-    /// If the file is a whole copy of an archive, the periods that it lacks.
-    pub gaps: Option<Vec<ArchiveGap>>,
-    /// Whether the copy is from another data set, so that its gaps precede the start of this one.
-    pub is_foreign: bool,
-}
-
-impl std::ops::AddAssign for ImportResult {
-    fn add_assign(&mut self, other: ImportResult) {
-        self.added += other.added;
-        self.known += other.known;
-        self.excluded += other.excluded;
-    }
 }

@@ -1,45 +1,25 @@
-//! The replicated policy of the archive.
+//! The archive's policy in backups.
 
 use super::SettingUpdate;
-use super::stored::{decode, encode};
-use broker_core::ids::NodeId;
 use broker_core::internal::admin::Settings;
-use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
+use broker_core::internal::archive::ArchivePolicy;
 use bytes::Bytes;
-use quorate_common::admin_types::archive::ArchivePolicy;
-
-pub(super) const KEY: &str = "archive";
-
-/// The policy, if the cluster has an archive.
-pub fn policy(settings: &Settings) -> Option<ArchivePolicy> {
-    decode(KEY, settings.get(KEY)?)
-}
 
 /// The policy among the settings of a backup.
 pub fn policy_in(entries: &[(String, Bytes)]) -> Option<ArchivePolicy> {
-    decode(KEY, &entries.iter().find(|(key, _)| key == KEY)?.1)
+    ArchivePolicy::decode(&entries.iter().find(|(key, _)| key == ArchivePolicy::KEY)?.1)
 }
 
-pub fn entry(policy: &ArchivePolicy) -> SettingUpdate {
-    (KEY.to_owned(), Some(encode(policy)))
-}
-
-/// Whether the queue of the copy of `node` counts as full, because that copy has no disk space.
-pub fn is_stopped(settings: &Settings, node: NodeId) -> bool {
-    settings.get(&stopped_entry(node, true).0).is_some()
-}
-
-/// The entry that sets [`is_stopped`].
-pub fn stopped_entry(node: NodeId, is_stopped: bool) -> SettingUpdate {
-    (format!("{ARCHIVE_STOPPED_PREFIX}{node}"), is_stopped.then(|| encode(&true)))
+fn entry(policy: &ArchivePolicy) -> SettingUpdate {
+    (ArchivePolicy::KEY.to_owned(), Some(policy.encode()))
 }
 
 /// The entry that restores a backup's policy. A target that has an archive keeps its data set, and gains the
 /// backup's filters, retentions and deletions.
 pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<SettingUpdate> {
-    let backup: ArchivePolicy = decode(KEY, backup)?;
-    let Some(mut policy) = policy(settings).filter(|own| own.id != backup.id) else {
-        return settings.get(KEY).is_none().then(|| entry(&backup));
+    let backup = ArchivePolicy::decode(backup)?;
+    let Some(mut policy) = ArchivePolicy::of(settings).filter(|own| own.id != backup.id) else {
+        return settings.get(ArchivePolicy::KEY).is_none().then(|| entry(&backup));
     };
     for filter in backup.filters {
         policy.removed_filters.retain(|removed| *removed != filter.filter);

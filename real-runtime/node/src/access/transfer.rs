@@ -6,6 +6,7 @@ use super::users::{self, StoredUser, counted_name_list, name_list};
 use super::{FileUsersAndRules, SettingUpdate, archive, bans, definitions, limits, revocations};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
+use broker_core::internal::archive::ArchivePolicy;
 use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
 use bytes::Bytes;
 use quorate_common::config::AclRule;
@@ -105,7 +106,7 @@ pub fn import(
             changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
             continue;
         }
-        if key == archive::KEY {
+        if key == ArchivePolicy::KEY {
             changed.extend(archive::restored(settings, &value));
             continue;
         }

@@ -17,7 +17,7 @@
 pub mod accept_loop;
 mod admin_commands;
 mod admin_connection;
-pub mod archive_connection;
+pub mod archive;
 mod auth;
 mod bridges;
 mod client;
@@ -124,8 +124,8 @@ pub struct Node<S> {
     to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: PeerConnections<S>,
     bridges: bridges::BridgeSockets,
-    /// Set while the archive has its connection.
-    archive: Option<archive_connection::ArchiveInbox>,
+    /// Set once the archive has a store.
+    archive: Option<archive::ArchiveChannels>,
     admin: AdminState,
     commands: admin_commands::PendingCommands,
     offload_pool: Option<Box<dyn OffloadPool<S>>>,
@@ -244,6 +244,7 @@ impl<S: Stream> Node<S> {
     /// Starts a graceful shutdown. The [`TurnTask`] ends once all client connections are closed.
     pub(crate) fn shut_down(&mut self) {
         self.stopping = true;
+        self.abort_archive_requests();
         self.handle(Input::Shutdown);
     }
 
@@ -391,7 +392,6 @@ impl<S: Stream> Node<S> {
             self.execute(now, output);
         }
         self.outputs = outputs;
-        self.collect_archive_deliveries();
         if self.exchange_segments() {
             self.schedule_turn();
         }
@@ -442,7 +442,7 @@ impl<S: Stream> Node<S> {
         match output {
             Output::SendClient { conn, bytes } => {
                 // Drop the bytes if the socket is gone; the core learns of the close separately.
-                let Some(client) = self.client(conn) else { return self.send_to_archive(conn, Some(bytes)) };
+                let Some(client) = self.client(conn) else { return };
                 if client.push(bytes) {
                     let client = client.clone();
                     self.to_flush.push(client);
@@ -453,7 +453,6 @@ impl<S: Stream> Node<S> {
                 if let Some(client) = self.clients.remove(&conn) {
                     client.close();
                 }
-                self.send_to_archive(conn, None);
                 self.authenticator.forget(conn);
                 self.audit.forget(conn);
             }
@@ -472,6 +471,7 @@ impl<S: Stream> Node<S> {
             Output::Snapshot(snapshot) => self.storage.snapshot(snapshot),
             Output::Members { version, members } => self.set_members(version, &members),
             Output::MembersChanged { request, result } => self.admin.decided(request, result),
+            Output::Archive(output) => self.execute_archive_output(*output),
             Output::Event(mut event) => {
                 self.add_cause(&mut event);
                 self.record_invalid_connect(&event);

@@ -1,24 +1,20 @@
 //! Counts the rows that a change of the policy would delete.
 
-use super::error::ArchiveError;
-use super::exclusions::RowExclusions;
+use super::error::FileError;
 use super::view::ArchiveReader;
-use quorate_common::admin_types::archive::{ArchivePolicy, ReadingCount};
+use broker_core::internal::archive::{ReadingCount, RowExclusions};
 
 /// The number of rows between two checks of the time limit.
 const CHECK_ROWS: u64 = 4_096;
 
 impl ArchiveReader {
-    /// Counts the rows that `after` excludes and `before` keeps. Returns a lower bound once the count `is_late`.
-    ///
-    /// # Errors
-    /// If the file is unreadable.
-    pub fn count_excluded(
+    /// Counts the rows that `excluded` covers and `except` does not. Returns a lower bound once it `is_late`.
+    pub(super) fn count_excluded(
         &self,
-        [before, after]: [&ArchivePolicy; 2],
+        excluded: &RowExclusions,
+        except: &RowExclusions,
         is_late: &dyn Fn() -> bool,
-    ) -> Result<ReadingCount, ArchiveError> {
-        let (before, after) = (RowExclusions::new(before, &[]), RowExclusions::new(after, &[]));
+    ) -> Result<ReadingCount, FileError> {
         let mut count = ReadingCount::default();
         let mut topics = self.connection.prepare("SELECT id, name FROM topics")?;
         let mut times = self.connection.prepare(
@@ -26,11 +22,11 @@ impl ArchiveReader {
         )?;
         for topic in topics.query_map([], |row| row.try_into())? {
             let (id, name): (i64, String) = topic?;
-            let (excluded_before, earlier_readings) = (before.of(&name), count.readings);
-            for range in after.of(&name) {
+            let (exceptions, earlier_readings) = (except.of(&name), count.readings);
+            for range in excluded.of(&name) {
                 for arrived_ms in times.query_map([id, range.start, range.end], |row| row.get::<_, i64>(0))? {
                     let arrived_ms = arrived_ms?;
-                    if excluded_before.iter().any(|range| range.contains(&arrived_ms)) {
+                    if exceptions.iter().any(|range| range.contains(&arrived_ms)) {
                         continue;
                     }
                     count.topics += u64::from(count.readings == earlier_readings);

@@ -1,13 +1,14 @@
 //! Copies a selection of an archive to a new file.
 
-use super::error::ArchiveError;
-use super::row::{RowPage, RowRange};
+use super::error::FileError;
+use super::gap_union::union;
 use super::store::{Store, SyncMode};
 use super::view::ArchiveReader;
+use broker_core::internal::archive::{ArchiveGap, RowPage, RowRange};
 use std::path::Path;
 
 impl ArchiveReader {
-    /// Writes the selected rows and the gaps of `range` to a new file.
+    /// Writes the selected rows and the gaps of `range` to a new file. Returns these gaps.
     ///
     /// # Errors
     /// If a file cannot be used, the new one would exceed `bytes_max`, or `is_wanted` has become false.
@@ -17,19 +18,20 @@ impl ArchiveReader {
         mut range: RowRange,
         is_selected: &dyn Fn(&str) -> bool,
         (bytes_max, is_wanted): (u64, &dyn Fn() -> bool),
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<Vec<ArchiveGap>, FileError> {
         let mut copy = Store::open(path, SyncMode::Temporary)?;
-        copy.set_budget(bytes_max);
-        copy.gaps = self.gaps()?;
-        copy.gaps.retain(|gap| gap.overlap_ms(range.since_ms, range.until_ms) > 0);
+        let gaps_before = self.gaps()?;
         while is_wanted() {
             let RowPage { rows, next } = self.page(&range, is_selected)?;
-            copy.insert(&rows, false)?;
+            copy.insert_within(&rows, bytes_max)?;
             range.after = next;
             if range.after.is_none() {
-                return Ok(());
+                let mut gaps = union(gaps_before, self.gaps()?);
+                gaps.retain(|gap| gap.overlap_ms(range.since_ms, range.until_ms) > 0);
+                copy.update_state(|state| state.gaps.clone_from(&gaps))?;
+                return Ok(gaps);
             }
         }
-        Err(ArchiveError::Other("the client has gone".to_owned()))
+        Err(FileError::Other("the client has gone".to_owned()))
     }
 }

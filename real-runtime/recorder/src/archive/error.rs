@@ -5,14 +5,14 @@ use std::io;
 
 /// Why an archive's file cannot be used. The message follows the file's name and a colon.
 #[derive(Debug, thiserror::Error)]
-pub enum ArchiveError {
+pub enum FileError {
     /// The file is not in the state in which it was written.
     #[error("the file is damaged ({0})")]
     Damaged(String),
     /// The file was deleted or replaced while it was open.
     #[error("the file was moved, replaced or deleted")]
     Moved,
-    /// The file has reached its disk budget.
+    /// The file has reached the size limit of a salvage, a download or a backup.
     #[error("the archive has reached its disk budget; see `quorate archive`")]
     OverBudget,
     /// Any other problem, with its remedy.
@@ -20,7 +20,7 @@ pub enum ArchiveError {
     Other(String),
 }
 
-impl From<rusqlite::Error> for ArchiveError {
+impl From<rusqlite::Error> for FileError {
     fn from(error: rusqlite::Error) -> Self {
         use rusqlite::Error::{
             FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType, Utf8Error,
@@ -35,20 +35,20 @@ impl From<rusqlite::Error> for ArchiveError {
         let remedy = match error.sqlite_error_code() {
             // `Unknown` is a statement that does not fit the schema.
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown) => {
-                return ArchiveError::Damaged(error.to_string());
+                return FileError::Damaged(error.to_string());
             }
-            _ if has_wrong_type => return ArchiveError::Damaged(error.to_string()),
+            _ if has_wrong_type => return FileError::Damaged(error.to_string()),
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
                 "close the program that locks the file"
             }
             _ => "check the permissions, the disk and its free space",
         };
-        ArchiveError::Other(format!("{error}; {remedy}"))
+        FileError::Other(format!("{error}; {remedy}"))
     }
 }
 
-impl From<io::Error> for ArchiveError {
+impl From<io::Error> for FileError {
     fn from(error: io::Error) -> Self {
-        ArchiveError::Other(format!("{error}; check the path, its permissions and the free space"))
+        FileError::Other(format!("{error}; check the path, its permissions and the free space"))
     }
 }

@@ -1,11 +1,8 @@
 //! Reads all rows of a file that may be damaged, and finds out which periods have lost some.
 
-use super::gaps;
-use super::inventory::HOUR_MS;
-use super::row::{Row, RowPage};
 use super::view::{self, ArchiveReader, CorruptRowPolicy, read_staged};
+use broker_core::internal::archive::{ArrivalPeriod, HOUR_MS, LATEST_MS, Row, RowPage};
 use bytestring::ByteString;
-use quorate_common::admin_types::archive::{ArchiveGap, GapReason, LATEST_MS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -20,7 +17,7 @@ impl ArchiveReader {
     pub(crate) fn read_intact<E>(
         &self,
         store: &mut dyn FnMut(Vec<Row>) -> Result<bool, E>,
-    ) -> Result<Vec<ArchiveGap>, E> {
+    ) -> Result<Vec<ArrivalPeriod>, E> {
         // In this order, a merge by the file's writer hides no row.
         let (hours, mut staged) = (view::hours(&self.connection, 0..i64::MAX), Vec::new());
         let has_all_staged = read_staged(&self.connection, &mut staged).is_ok() & store(staged)?;
@@ -39,18 +36,19 @@ impl ArchiveReader {
             }
         }
 
-        let gap = |from_ms: i64, to_ms: i64| {
-            gaps::open(from_ms.clamp(0, LATEST_MS), to_ms.clamp(0, LATEST_MS), GapReason::Damaged)
+        let period = |from_ms: i64, to_ms: i64| ArrivalPeriod {
+            from_ms: from_ms.clamp(0, LATEST_MS),
+            to_ms: to_ms.clamp(0, LATEST_MS),
         };
-        let Ok(hours) = hours else { return Ok(vec![gap(0, LATEST_MS)]) };
+        let Ok(hours) = hours else { return Ok(vec![period(0, LATEST_MS)]) };
         let incomplete =
             hours.into_iter().filter(|(hour, digest)| counts.get(hour).is_none_or(|it| *it < digest.0));
         let starts_ms = incomplete.map(|(hour, _)| hour.saturating_mul(HOUR_MS));
         let mut lost =
-            Vec::from_iter(starts_ms.map(|from_ms| gap(from_ms, from_ms.saturating_add(HOUR_MS - 1))));
+            Vec::from_iter(starts_ms.map(|from_ms| period(from_ms, from_ms.saturating_add(HOUR_MS - 1))));
         if !has_all_staged {
             let synced_ms = view::state(&self.connection).map_or(0, |state| state.synced_ms);
-            lost.push(gap(synced_ms - HOUR_MS, LATEST_MS));
+            lost.push(period(synced_ms - HOUR_MS, LATEST_MS));
         }
         Ok(lost)
     }

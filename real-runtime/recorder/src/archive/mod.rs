@@ -1,38 +1,31 @@
 //! The file of one copy of the archive. See `docs/internals/archive.md`.
 //!
 //! A [`Store`] writes the file, and any number of [`ArchiveReader`]s read it. Both block, and know nothing of
-//! the cluster. The same format serves as a node's copy, as its backup, and as a download.
+//! the cluster. The same format serves as a node's copy, as its backup, and as a download. At a node, the core decides
+//! what the file holds, and a [`StoreExecutor`] runs its jobs.
 
 mod count;
+mod directory;
 mod download;
 mod error;
-mod exclusions;
-mod gaps;
-mod imports;
+mod executor;
+pub(crate) mod gap_union;
 mod intact_rows;
-mod inventory;
 mod purge;
-mod queue;
-mod row;
 mod salvage;
 mod sample;
 pub(crate) mod schema;
-mod state;
 mod store;
 #[cfg(test)]
 mod tests;
 mod view;
 
-pub use error::ArchiveError;
-pub use exclusions::PLAUSIBLE_FROM_MS;
-pub use gaps::cause;
-pub use inventory::{ArchiveInventory, Digest, HOUR_MS};
-pub use queue::QueueEvent;
-pub(crate) use row::checksum;
-pub use row::{Row, RowCursor, RowPage, RowRange};
+pub use directory::ArchiveDirectory;
+pub use error::FileError;
+pub use executor::{FileIdentity, StoreExecutor};
 pub use salvage::{damaged_path, open_or_salvage, set_aside};
 pub use sample::add_sample;
-pub use store::{Store, Summary, SyncMode};
+pub use store::{Store, SyncMode};
 pub use view::ArchiveReader;
 
 /// The name of the file of the data set `id`. The ID can come from a backup, so only its letters and digits count.

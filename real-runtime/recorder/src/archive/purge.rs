@@ -1,9 +1,8 @@
-//! Deletes the rows that the policy excludes, in small transactions.
+//! Deletes the rows that are excluded, in small transactions.
 
-use super::error::ArchiveError;
-use super::inventory::{Digest, HOUR_MS};
+use super::error::FileError;
 use super::store::Store;
-use quorate_common::admin_types::archive::ArchivePolicy;
+use broker_core::internal::archive::{Digest, HOUR_MS, RowExclusions};
 use rusqlite::OptionalExtension as _;
 use std::ops::Range;
 
@@ -16,45 +15,43 @@ const BYTES_PER_WORK: usize = 256;
 const RANGE_WORK: usize = 4_096 / BYTES_PER_WORK;
 
 impl Store {
-    /// Makes the purge of the current policy spare the rows that the retention of `other` keeps.
-    pub fn spare(&mut self, other: &ArchivePolicy) {
-        self.exclusions.spare(other);
-    }
-
-    /// Deletes some excluded rows, and returns whether more may remain.
+    /// Deletes some rows that `exclusions` cover, from the topic ID `from` on. Returns the ID at which the purge
+    /// continues, unless it has finished.
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn purge_step(&mut self) -> Result<bool, ArchiveError> {
-        let Some(mut from) = self.purge_from else { return Ok(false) };
+    pub fn purge_step(&mut self, exclusions: &RowExclusions, from: u64) -> Result<Option<u64>, FileError> {
         self.merge()?;
         self.write(|store| {
-            let mut work = STEP_WORK;
-            while work > 0 {
-                let next = "SELECT id, name FROM topics WHERE id >= ? ORDER BY id LIMIT 1";
-                let next = store
-                    .connection
-                    .prepare_cached(next)?
-                    .query_row([from], |row| row.try_into())
-                    .optional()?;
-                let Some((topic, name)): Option<(i64, String)> = next else {
-                    store.purge_from = None;
-                    break;
-                };
-                for range in store.exclusions.of(&name) {
-                    work = work.saturating_sub(store.delete_first(topic, range, work)?);
-                }
-                if work > 0 {
-                    store.remove_if_empty(topic, &name)?;
-                    (from, work) = (topic + 1, work - 1);
-                }
-                store.purge_from = Some(from);
-            }
+            let next = store.delete_excluded(exclusions, from as i64)?;
             // Each step of this statement returns one free page to the file system.
             let mut vacuum = store.connection.prepare("PRAGMA incremental_vacuum")?;
-            Ok(vacuum.query_map([], |_| Ok(()))?.try_for_each(|step| step)?)
-        })?;
-        Ok(self.purge_from.is_some())
+            vacuum.query_map([], |_| Ok(()))?.try_for_each(|step| step)?;
+            Ok(next.map(|topic| topic as u64))
+        })
+    }
+
+    fn delete_excluded(
+        &mut self,
+        exclusions: &RowExclusions,
+        mut from: i64,
+    ) -> rusqlite::Result<Option<i64>> {
+        let mut work = STEP_WORK;
+        while work > 0 {
+            let next = "SELECT id, name FROM topics WHERE id >= ? ORDER BY id LIMIT 1";
+            let next =
+                self.connection.prepare_cached(next)?.query_row([from], |row| row.try_into()).optional()?;
+            let Some((topic, name)): Option<(i64, String)> = next else { return Ok(None) };
+            for range in exclusions.of(&name) {
+                work = work.saturating_sub(self.delete_first(topic, range, work)?);
+            }
+            if work > 0 {
+                self.remove_if_empty(topic, &name)?;
+                from = topic + 1;
+                work -= 1;
+            }
+        }
+        Ok(Some(from))
     }
 
     /// Deletes rows from the start of `range` until none is left or `work_max` is reached, and returns the work done.
@@ -86,7 +83,7 @@ impl Store {
         let delete =
             "DELETE FROM topics WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM messages WHERE topic_id = ?1)";
         if self.connection.prepare_cached(delete)?.execute([topic])? > 0 {
-            self.forget_topic(name);
+            self.topic_ids.remove(name);
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! Generates a history for benchmarks.
 
-use super::error::ArchiveError;
-use super::row::Row;
+use super::error::FileError;
 use super::store::{Store, SyncMode};
+use broker_core::internal::archive::Row;
 use std::path::Path;
 
 const SENSORS: i64 = 100;
@@ -15,7 +15,7 @@ const STEP_READINGS: i64 = 1_000;
 ///
 /// # Errors
 /// If the file cannot be written.
-pub fn add_sample(path: &Path, rows: u32, until_ms: i64) -> Result<(), ArchiveError> {
+pub fn add_sample(path: &Path, rows: u32, until_ms: i64) -> Result<(), FileError> {
     let mut store = Store::open(path, SyncMode::Temporary)?;
     let count = (i64::from(rows) / SENSORS).max(1);
     for first in (0..count).step_by(STEP_READINGS as usize) {

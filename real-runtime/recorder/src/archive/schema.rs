@@ -1,6 +1,6 @@
 //! The tables of an archive's file. `docs/guide/archive.md` documents them for users.
 
-use super::error::ArchiveError;
+use super::error::FileError;
 use crate::sqlite_files::read_header;
 use rusqlite::Connection;
 
@@ -58,14 +58,14 @@ CREATE TABLE state (
 ";
 
 /// Returns whether the file has the tables, or else is empty.
-pub(super) fn check(connection: &Connection) -> Result<bool, ArchiveError> {
+pub(super) fn check(connection: &Connection) -> Result<bool, FileError> {
     match read_header(connection)? {
         (0, 0, 0) => Ok(false),
         (APPLICATION_ID, VERSION, _) => Ok(true),
-        (APPLICATION_ID, version, _) if version > VERSION => Err(ArchiveError::Other(format!(
+        (APPLICATION_ID, version, _) if version > VERSION => Err(FileError::Other(format!(
             "the archive has schema version {version}, but this program supports {VERSION}; upgrade Quorate"
         ))),
-        _ => Err(ArchiveError::Damaged("it is not an archive".to_owned())),
+        _ => Err(FileError::Damaged("it is not an archive".to_owned())),
     }
 }
 

@@ -1,23 +1,17 @@
 //! The writing connection: its transactions, and the insertion of rows.
 
-use super::error::ArchiveError;
-use super::exclusions::{self, RowExclusions};
-use super::gaps;
-use super::inventory::{ArchiveInventory, Digest, HOUR_MS};
-use super::row::Row;
+use super::error::FileError;
 use super::schema;
-use super::state::ArchiveState;
 use super::view::{self, read_staged};
 use crate::record::is_text;
 use crate::sqlite_files::with_suffix;
+use broker_core::internal::archive::{CopyState, Digest, DiskSample, HOUR_MS, HourDigests, Row, StoreUsage};
 use bytestring::ByteString;
-use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, ImportResult, LATEST_MS};
 use rusqlite::{Connection, OptionalExtension as _};
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
+use std::collections::HashMap;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 use std::{fs, io};
 
 const SETTINGS: &str = "
@@ -29,11 +23,8 @@ const SETTINGS: &str = "
 ";
 /// The cache of topics is cleared at this size.
 const CACHED_TOPICS_MAX: usize = 20_000;
-
-/// The bits of `gap_version` from this position on count the opened stores.
-const EPOCH_SHIFT: u32 = 40;
-/// The first `gap_version` of the next store.
-static OPENED: AtomicU64 = AtomicU64::new(0);
+/// The staged rows are merged at this size.
+const STAGED_BYTES_MAX: usize = 4 << 20;
 
 /// How a [`Store`] shares and syncs its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,65 +39,29 @@ pub enum SyncMode {
     Temporary,
 }
 
-/// The figures of a copy.
-#[derive(Clone, Debug, Default)]
-pub struct Summary {
-    /// The number of rows, including staged ones.
-    pub readings: u64,
-    /// The number of rows in the last 24 hours and the current one.
-    pub recent_readings: u64,
-    /// The size of the used pages.
-    pub bytes: u64,
-    /// The start of the first hour with rows.
-    pub first_ms: Option<i64>,
-    /// All gaps.
-    pub gaps: Vec<ArchiveGap>,
-    /// Changes whenever a gap is added or grows, or the file is opened again.
-    pub gap_version: u64,
-    /// Whether the copy is [stopped](Store::set_stopped), or has reached its budget.
-    pub is_over_budget: bool,
-    /// Whether the file may still have rows of a requested deletion.
-    pub is_purging: bool,
-    /// Whether a deletion awaits [`Store::finish_deletions`].
-    pub has_open_deletions: bool,
-    /// Whether this store has seen the start of the current connection.
-    pub is_attached: bool,
-    /// The time of each subscription.
-    pub subscribed_ms: BTreeMap<String, i64>,
+/// The figures of the table `staging`.
+#[derive(Default)]
+struct StagedRows {
+    count: u64,
+    bytes: usize,
+    first_ms: Option<i64>,
 }
 
-struct TopicEntry {
-    id: Option<i64>,
-    excluded: Vec<Range<i64>>,
-}
-
-/// The writer of an archive's file. After any error other than [`ArchiveError::OverBudget`], its memory may be
+/// The writer of an archive's file. After any error other than [`FileError::OverBudget`], its memory may be
 /// ahead of the file, so it must be dropped.
 pub struct Store {
     pub(super) connection: Connection,
     pub(super) path: PathBuf,
     /// The inodes of the file and of its log.
-    inodes: [Option<u64>; 2],
-    pub(super) policy: ArchivePolicy,
-    pub(super) exclusions: RowExclusions,
-    topics: HashMap<ByteString, TopicEntry>,
-    pub(super) state: ArchiveState,
-    pub(super) gaps: Vec<ArchiveGap>,
-    pub(super) gap_version: u64,
-    /// The state and the gaps in the file.
-    saved: (ArchiveState, Vec<ArchiveGap>),
-    pub(super) hours: BTreeMap<i64, Digest>,
+    pub(super) inodes: [Option<u64>; 2],
+    /// A cache of the table `topics`.
+    pub(super) topic_ids: HashMap<ByteString, i64>,
+    state: CopyState,
+    hours: Arc<HourDigests>,
     /// The changes of `hours` in the current transaction.
-    pub(super) changed_hours: BTreeMap<i64, Digest>,
-    /// The number and the size of the staged rows.
-    pub(super) staged: (u64, usize),
-    pub(super) bytes: u64,
-    pub(super) budget_bytes: u64,
-    /// While the copy is stopped, the end of the gap that records it.
-    pub(super) stopped_ms: Option<i64>,
-    /// The ID of the topic at which the purge continues.
-    pub(super) purge_from: Option<i64>,
-    pub(super) is_attached: bool,
+    pub(super) changed_hours: HourDigests,
+    staged: StagedRows,
+    bytes: u64,
 }
 
 impl Store {
@@ -114,7 +69,7 @@ impl Store {
     ///
     /// # Errors
     /// If it is damaged, newer, or not writable.
-    pub fn open(path: &Path, durability: SyncMode) -> Result<Self, ArchiveError> {
+    pub fn open(path: &Path, durability: SyncMode) -> Result<Self, FileError> {
         match fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
             _ => {}
@@ -133,75 +88,32 @@ impl Store {
         }
         connection
             .execute_batch(&format!("PRAGMA locking_mode = {locking}; PRAGMA journal_mode = {journal}"))?;
-        let saved = (view::state(&connection)?, view::gaps(&connection)?);
-        let staged = "SELECT count(*), coalesce(sum(length(payload)), 0) FROM staging";
-        let staged =
-            connection.query_row(staged, [], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?)))?;
+        let staged = "SELECT count(*), coalesce(sum(length(payload)), 0), min(arrived_ms) FROM staging";
+        let (count, bytes, first_ms): (i64, i64, Option<i64>) =
+            connection.query_row(staged, [], |row| row.try_into())?;
         let mut store = Store {
-            hours: view::hours(&connection, 0..i64::MAX)?,
+            state: view::state_with_gaps(&connection)?,
+            hours: Arc::new(view::hours(&connection, 0..i64::MAX)?),
             inodes: inodes(path),
             path: path.to_owned(),
-            policy: ArchivePolicy::default(),
-            exclusions: RowExclusions::default(),
-            topics: HashMap::new(),
-            state: saved.0.clone(),
-            gaps: saved.1.clone(),
-            gap_version: OPENED.fetch_add(1 << EPOCH_SHIFT, Ordering::Relaxed),
-            saved,
-            changed_hours: BTreeMap::new(),
-            staged: (staged.0 as u64, staged.1 as usize),
+            topic_ids: HashMap::new(),
+            changed_hours: HourDigests::new(),
+            staged: StagedRows { count: count as u64, bytes: bytes as usize, first_ms },
             bytes: 0,
-            budget_bytes: u64::MAX,
-            stopped_ms: None,
-            purge_from: None,
-            is_attached: false,
             connection,
         };
         store.measure()?;
         Ok(store)
     }
 
-    /// Applies `policy` to later rows. [`Store::purge_step`] applies it to the existing ones.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn set_policy(&mut self, policy: &ArchivePolicy) -> Result<(), ArchiveError> {
-        if self.policy == *policy {
-            return Ok(());
-        }
-        let exclusions = RowExclusions::new(policy, &self.state.deleted);
-        if exclusions != self.exclusions || self.policy.id.is_empty() {
-            (self.exclusions, self.purge_from) = (exclusions, Some(0));
-            self.topics.clear();
-        }
-        self.policy.clone_from(policy);
-        self.state.data_set = Some(policy.id.clone());
-        self.write(|_| Ok(()))
+    /// The state in the file.
+    pub fn state(&self) -> &CopyState {
+        &self.state
     }
 
-    /// Ends the deletions of `policy`, unless the policy has others by now or their rows remain. The caller has stored
-    /// all readings that preceded them. Later readings are accepted, even if a wrong clock dates them back.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn finish_deletions(&mut self, policy: &ArchivePolicy) -> Result<(), ArchiveError> {
-        if policy.deletions == self.policy.deletions && self.purge_from.is_none() {
-            self.state.deleted = policy.deletions.iter().map(exclusions::hash).collect();
-            self.exclusions = RowExclusions::new(&self.policy, &self.state.deleted);
-            self.topics.clear();
-        }
-        self.write(|_| Ok(()))
-    }
-
-    /// See [`ArchiveInventory::deletions`].
-    pub fn deletions(&self) -> Option<u64> {
-        let hashes = self.policy.deletions.iter().map(exclusions::hash);
-        (!self.exclusions.has_deletions()).then(|| hashes.fold(0, u64::wrapping_add))
-    }
-
-    /// Sets the size from which no rows are added.
-    pub fn set_budget(&mut self, bytes: u64) {
-        self.budget_bytes = bytes;
+    /// The digests of the merged rows.
+    pub fn hours(&self) -> &HourDigests {
+        &self.hours
     }
 
     /// The size of the used pages.
@@ -209,198 +121,120 @@ impl Store {
         self.bytes
     }
 
-    /// See [`Summary::gap_version`].
-    pub fn gap_version(&self) -> u64 {
-        self.gap_version
+    /// The number of rows, including staged ones.
+    pub fn readings(&self) -> u64 {
+        self.usage(DiskSample::default()).readings(0..i64::MAX)
     }
 
-    /// Differs among all stores that this process has opened.
-    pub fn epoch(&self) -> u64 {
-        self.gap_version >> EPOCH_SHIFT
-    }
-
-    /// See [`Summary::is_attached`].
-    pub fn is_attached(&self) -> bool {
-        self.is_attached
-    }
-
-    /// Whether a staged row has arrived before this hour since 1970.
-    ///
-    /// # Errors
-    /// If the file is unreadable.
-    pub fn has_staged_before(&self, hour: i64) -> Result<bool, ArchiveError> {
-        let mut find = self.connection.prepare_cached("SELECT 1 FROM staging WHERE arrived_ms < ?")?;
-        Ok(find.exists([hour.saturating_mul(HOUR_MS)])?)
-    }
-
-    /// The current figures. `now_ms` selects the recent readings.
-    pub fn summary(&self, now_ms: i64) -> Summary {
-        let count =
-            |hours: Range<i64>| self.hours.range(hours).map(|(_, digest)| digest.0 as u64).sum::<u64>();
-        Summary {
-            readings: count(0..i64::MAX) + self.staged.0,
-            recent_readings: count(now_ms / HOUR_MS - 24..now_ms / HOUR_MS + 1) + self.staged.0,
+    pub(super) fn usage(&self, disk: DiskSample) -> StoreUsage {
+        StoreUsage {
+            hours: self.hours.clone(),
+            staged_rows: self.staged.count,
+            first_staged_ms: self.staged.first_ms,
             bytes: self.bytes,
-            first_ms: self.hours.keys().next().map(|hour| hour * HOUR_MS),
-            gaps: self.gaps.clone(),
-            gap_version: self.gap_version,
-            is_over_budget: self.is_over_budget(),
-            is_purging: self.exclusions.has_deletions() && self.purge_from.is_some(),
-            has_open_deletions: self.exclusions.has_deletions(),
-            is_attached: self.is_attached,
-            subscribed_ms: self.state.queue.subscribed_ms(&self.policy),
+            disk,
         }
     }
 
-    /// Whether rows from other files are refused.
-    pub(super) fn is_over_budget(&self) -> bool {
-        self.is_stopped() || self.bytes >= self.budget_bytes
-    }
-
     /// Fails if the file or its log was deleted or replaced. SQLite would keep writing, and lose the rows.
-    ///
-    /// # Errors
-    /// [`ArchiveError::Moved`].
-    pub fn check_in_place(&self) -> Result<(), ArchiveError> {
+    pub(super) fn check_in_place(&self) -> Result<(), FileError> {
         if inodes(&self.path) == self.inodes {
             return Ok(());
         }
         // The open descriptors still reach a deleted log.
         self.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")?;
-        Err(ArchiveError::Moved)
+        Err(FileError::Moved)
     }
 
-    /// The merged rows and the gaps. Unless the copy `has_passed_barrier`, it vouches only for the time before
-    /// its last one.
-    pub fn inventory(&self, has_passed_barrier: bool) -> ArchiveInventory {
-        let (mut gaps, synced_ms) = (self.gaps.clone(), self.state.synced_ms);
-        gaps.extend((!has_passed_barrier).then(|| gaps::open(synced_ms, LATEST_MS, GapReason::NoCopy)));
-        ArchiveInventory { hours: self.hours.clone(), gaps, synced_ms, deletions: self.deletions() }
-    }
-
-    /// Adds the rows that the file lacks, in one transaction. If they `are_foreign`, from an import, finished
-    /// deletions exclude them too, and the rows of a recorder are compared with the recorded ones by their content.
+    /// Applies `change` to the state, and stores the result.
     ///
     /// # Errors
-    /// If the budget is spent, or the file cannot be written.
-    pub fn insert(&mut self, rows: &[Row], are_foreign: bool) -> Result<ImportResult, ArchiveError> {
-        if self.is_over_budget() && !rows.is_empty() {
-            return Err(ArchiveError::OverBudget);
-        }
+    /// If the file cannot be written.
+    pub fn update_state(&mut self, change: impl FnOnce(&mut CopyState)) -> Result<(), FileError> {
+        let mut state = self.state.clone();
+        change(&mut state);
+        self.write(|store| Ok(store.save_state(state)?))
+    }
+
+    /// Stages `rows` and replaces the state, in one transaction.
+    pub(super) fn append(&mut self, rows: &[Row], state: CopyState) -> Result<(), FileError> {
+        self.write(|store| {
+            rows.iter().try_for_each(|row| store.stage(row))?;
+            Ok(store.save_state(state)?)
+        })?;
+        if self.staged.bytes >= STAGED_BYTES_MAX { self.merge() } else { Ok(()) }
+    }
+
+    /// Adds the rows that the file lacks, in one transaction, and returns their number. If it `skips_recorded`, the
+    /// rows of a recorder are compared with the recorded ones by their content.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn insert(&mut self, rows: &[Row], skips_recorded: bool) -> Result<u64, FileError> {
         self.merge()?;
         self.write(|store| {
-            let (mut result, all) = (ImportResult::default(), RowExclusions::new(&store.policy, &[]));
-            let mut deleted = (ByteString::new(), Vec::new());
+            let mut added = 0;
             for row in rows {
-                if are_foreign && deleted.0 != row.topic {
-                    deleted = (row.topic.clone(), all.of(&row.topic));
-                }
-                let is_deleted = deleted.1.iter().any(|range| range.contains(&row.arrived_ms));
-                match if is_deleted { None } else { store.topic_id(row)? } {
-                    None => result.excluded += 1,
-                    Some(topic) if are_foreign && row.id < 0 && store.has_recorded(topic, row)? => {
-                        result.known += 1;
-                    }
-                    Some(topic) if store.insert_row(topic, row)? => result.added += 1,
-                    Some(_) => result.known += 1,
+                let topic = store.topic_id(&row.topic)?;
+                if !(skips_recorded && row.id < 0 && store.has_recorded(topic, row)?) {
+                    added += u64::from(store.insert_row(topic, row)?);
                 }
             }
-            Ok(result)
+            Ok(added)
         })
     }
 
-    /// Records that this copy has fetched all rows of a copy with the gaps `theirs`. If `is_last`, no other copy
-    /// remains to be asked.
+    /// Adds the rows that the file lacks, unless it has reached `bytes_max`.
     ///
     /// # Errors
-    /// If the file cannot be written.
-    pub fn reconcile(&mut self, theirs: Option<&[ArchiveGap]>, is_last: bool) -> Result<(), ArchiveError> {
-        if let Some(theirs) = theirs {
-            self.gaps = gaps::intersect(&self.gaps, theirs);
+    /// [`FileError::OverBudget`] in that case, or if the file cannot be written.
+    pub fn insert_within(&mut self, rows: &[Row], bytes_max: u64) -> Result<(), FileError> {
+        if self.bytes >= bytes_max && !rows.is_empty() {
+            return Err(FileError::OverBudget);
         }
-        self.gaps.iter_mut().for_each(|gap| gap.is_final |= is_last);
-        self.write(|_| Ok(()))
+        self.insert(rows, false).map(drop)
     }
 
-    /// Like [`Store::reconcile`], for another member's copy. The inherited gaps stay, because that copy may not have
-    /// inherited them yet.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn reconcile_with_member(&mut self, mut theirs: Vec<ArchiveGap>) -> Result<(), ArchiveError> {
-        let started_ms = self.policy.started_ms.unwrap_or(0);
-        theirs.extend(self.gaps.iter().filter(|gap| gap.is_final && gap.to_ms <= started_ms));
-        self.reconcile(Some(&theirs), false)
-    }
-
-    /// Records the gaps of an imported copy of an earlier data set, up to the start of this one.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn inherit_gaps(&mut self, theirs: &[ArchiveGap]) -> Result<(), ArchiveError> {
-        let started_ms = self.policy.started_ms.unwrap_or(0);
-        let earlier =
-            theirs.iter().filter(|gap| gap.reason != GapReason::Starting && gap.from_ms < started_ms);
-        self.gaps.extend(earlier.map(|gap| ArchiveGap {
-            to_ms: gap.to_ms.min(started_ms),
-            is_final: true,
-            ..*gap
-        }));
-        self.write(|_| Ok(()))
-    }
-
-    /// Like [`Store::reconcile`], for a file that no queue feeds, and that has fetched all rows of `source`.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn follow(&mut self, source: &ArchiveInventory) -> Result<(), ArchiveError> {
-        self.gaps = self.inventory(false).gaps;
-        self.state.synced_ms = source.synced_ms;
-        // The source's gaps are this file's, even if the cluster may yet fill them.
-        let theirs = Vec::from_iter(source.gaps.iter().map(|gap| ArchiveGap { is_final: true, ..*gap }));
-        self.reconcile(Some(&theirs), true)
-    }
-
-    pub(super) fn add_gap(&mut self, from_ms: i64, to_ms: i64, reason: GapReason) {
-        self.gaps.push(gaps::open(from_ms, to_ms, reason));
-        self.gap_version += 1;
-    }
-
-    /// Runs `change` in a transaction, which also stores the state, the gaps and the digests.
+    /// Runs `change` in a transaction, which also stores the digests.
     pub(super) fn write<T>(
         &mut self,
-        change: impl FnOnce(&mut Self) -> Result<T, ArchiveError>,
-    ) -> Result<T, ArchiveError> {
+        change: impl FnOnce(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
         self.connection.execute_batch("BEGIN IMMEDIATE")?;
         let result = change(self)?;
         self.save_hours()?;
-        if self.state != self.saved.0 {
-            let json = serde_json::to_string(&self.state).expect("the state is representable as JSON");
-            self.connection.prepare_cached("INSERT OR REPLACE INTO state VALUES (1, ?)")?.execute([json])?;
-            self.saved.0.clone_from(&self.state);
-        }
-        gaps::mark_starts(&mut self.gaps, &self.policy);
-        if self.gaps != self.saved.1 {
-            self.connection.execute_batch("DELETE FROM periods")?;
-            let mut insert =
-                self.connection.prepare_cached("INSERT INTO periods VALUES (NULL, ?, ?, ?, ?)")?;
-            for gap in &self.gaps {
-                let reason = serde_json::json!(gap.reason);
-                insert.execute((gap.from_ms, gap.to_ms, reason.as_str(), gap.is_final))?;
-            }
-            self.saved.1.clone_from(&self.gaps);
-        }
         self.connection.execute_batch("COMMIT")?;
         self.measure()?;
         Ok(result)
     }
 
+    /// Writes the parts of `state` that have changed.
+    fn save_state(&mut self, state: CopyState) -> rusqlite::Result<()> {
+        let [old, new] = [&self.state, &state]
+            .map(|it| serde_json::to_string(it).expect("the state is representable as JSON"));
+        if new != old {
+            self.connection.prepare_cached("INSERT OR REPLACE INTO state VALUES (1, ?)")?.execute([new])?;
+        }
+        if state.gaps != self.state.gaps {
+            self.connection.execute_batch("DELETE FROM periods")?;
+            let mut insert =
+                self.connection.prepare_cached("INSERT INTO periods VALUES (NULL, ?, ?, ?, ?)")?;
+            for gap in &state.gaps {
+                let reason = serde_json::json!(gap.reason);
+                insert.execute((gap.from_ms, gap.to_ms, reason.as_str(), gap.is_final))?;
+            }
+        }
+        self.state = state;
+        Ok(())
+    }
+
     fn save_hours(&mut self) -> rusqlite::Result<()> {
         for (hour, change) in std::mem::take(&mut self.changed_hours) {
-            let digest = self.hours.entry(hour).or_default();
+            let hours = Arc::make_mut(&mut self.hours);
+            let digest = hours.entry(hour).or_default();
             digest.add(change);
             if digest.0 == 0 {
-                self.hours.remove(&hour);
+                hours.remove(&hour);
                 self.connection.prepare_cached("DELETE FROM hours WHERE hour = ?")?.execute([hour])?;
             } else {
                 let mut replace =
@@ -419,41 +253,41 @@ impl Store {
         Ok(())
     }
 
-    /// Finds or adds the topic of `row`. Returns `None` if the policy excludes the row.
-    pub(super) fn topic_id(&mut self, row: &Row) -> rusqlite::Result<Option<i64>> {
-        if !self.topics.contains_key(&row.topic) {
-            if self.topics.len() >= CACHED_TOPICS_MAX {
-                self.topics.clear();
-            }
-            // A slice would keep its whole buffer alive.
-            self.topics.insert(
-                (*row.topic).into(),
-                TopicEntry { id: None, excluded: self.exclusions.of(&row.topic) },
-            );
+    /// Finds or adds the topic `name`.
+    fn topic_id(&mut self, name: &str) -> rusqlite::Result<i64> {
+        if let Some(id) = self.topic_ids.get(name) {
+            return Ok(*id);
         }
-        let topic = self.topics.get_mut(&row.topic).expect("the topic was just cached");
-        if topic.excluded.iter().any(|range| range.contains(&row.arrived_ms)) {
-            return Ok(None);
+        let mut find = self.connection.prepare_cached("SELECT id FROM topics WHERE name = ?")?;
+        let id = match find.query_row([name], |found| found.get(0)).optional()? {
+            Some(id) => id,
+            None => self.connection.prepare_cached("INSERT INTO topics (name) VALUES (?)")?.insert([name])?,
+        };
+        if self.topic_ids.len() >= CACHED_TOPICS_MAX {
+            self.topic_ids.clear();
         }
-        if topic.id.is_none() {
-            let mut find = self.connection.prepare_cached("SELECT id FROM topics WHERE name = ?")?;
-            topic.id = Some(match find.query_row([&*row.topic], |found| found.get(0)).optional()? {
-                Some(id) => id,
-                None => self
-                    .connection
-                    .prepare_cached("INSERT INTO topics (name) VALUES (?)")?
-                    .insert([&*row.topic])?,
-            });
-        }
-        Ok(topic.id)
+        // The name is copied, because a slice would keep its whole buffer alive.
+        self.topic_ids.insert(name.into(), id);
+        Ok(id)
     }
 
-    pub(super) fn forget_topic(&mut self, name: &str) {
-        self.topics.remove(name);
+    fn stage(&mut self, row: &Row) -> rusqlite::Result<()> {
+        let topic = self.topic_id(&row.topic)?;
+        self.execute_with(
+            "INSERT INTO staging VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            topic,
+            row,
+            row.checksum(),
+        )?;
+        let staged = &mut self.staged;
+        staged.count += 1;
+        staged.bytes += row.bytes();
+        staged.first_ms = Some(staged.first_ms.unwrap_or(i64::MAX).min(row.arrived_ms));
+        Ok(())
     }
 
     /// Inserts `row` into `messages`, and returns whether it is new.
-    pub(super) fn insert_row(&mut self, topic: i64, row: &Row) -> rusqlite::Result<bool> {
+    fn insert_row(&mut self, topic: i64, row: &Row) -> rusqlite::Result<bool> {
         const INSERT: &str = "INSERT OR IGNORE INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)";
         let checksum = row.checksum();
         let is_new = self.execute_with(INSERT, topic, row, checksum)? > 0;
@@ -464,13 +298,7 @@ impl Store {
     }
 
     /// Runs a statement whose parameters are the columns of `messages`.
-    pub(super) fn execute_with(
-        &self,
-        sql: &str,
-        topic: i64,
-        row: &Row,
-        checksum: i32,
-    ) -> rusqlite::Result<usize> {
+    fn execute_with(&self, sql: &str, topic: i64, row: &Row, checksum: i32) -> rusqlite::Result<usize> {
         let Row { arrived_ms, id, qos, retain, properties, payload, topic: _ } = row;
         let values =
             (topic, arrived_ms, id, qos, retain, is_text(payload), checksum, properties, &payload[..]);
@@ -484,10 +312,7 @@ impl Store {
     }
 
     /// Merges, and moves SQLite's log into the file, so that a copy of the file alone has all rows.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
-    pub fn checkpoint(&mut self) -> Result<(), ArchiveError> {
+    pub(super) fn checkpoint(&mut self) -> Result<(), FileError> {
         self.merge()?;
         Ok(self.connection.execute_batch("PRAGMA wal_checkpoint(PASSIVE)")?)
     }
@@ -496,8 +321,8 @@ impl Store {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn merge(&mut self) -> Result<(), ArchiveError> {
-        if self.staged.0 == 0 {
+    pub fn merge(&mut self) -> Result<(), FileError> {
+        if self.staged.count == 0 {
             return Ok(());
         }
         self.write(|store| {
@@ -505,16 +330,19 @@ impl Store {
             read_staged(&store.connection, &mut rows)?;
             rows.sort_by(|a, b| (&a.topic, a.arrived_ms, a.id).cmp(&(&b.topic, b.arrived_ms, b.id)));
             for row in &rows {
-                if let Some(topic) = store.topic_id(row)? {
-                    store.insert_row(topic, row)?;
-                }
+                let topic = store.topic_id(&row.topic)?;
+                store.insert_row(topic, row)?;
             }
-            store.staged = (0, 0);
+            store.staged = StagedRows::default();
             Ok(store.connection.execute_batch("DELETE FROM staging")?)
         })
     }
 }
 
 fn inodes(path: &Path) -> [Option<u64>; 2] {
-    ["", "-wal"].map(|suffix| fs::metadata(with_suffix(path, suffix)).ok().map(|file| file.ino()))
+    ["", "-wal"].map(|suffix| inode(&with_suffix(path, suffix)))
+}
+
+pub(super) fn inode(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|file| file.ino())
 }

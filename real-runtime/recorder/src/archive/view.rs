@@ -1,21 +1,18 @@
 //! Reads an archive's file in short transactions, while its store may be writing.
 
-use super::error::ArchiveError;
-use super::inventory::{Digest, HOUR_MS};
-use super::row::{Row, RowCursor, RowPage, RowRange};
+use super::error::FileError;
 use super::schema::{self, COLUMNS};
-use super::state::ArchiveState;
+use broker_core::internal::archive::{
+    CopyState, Digest, HOUR_MS, HourDigests, Row, RowCursor, RowPage, RowRange, scrub_step,
+};
 use bytestring::ByteString;
-use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics, GapReason, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
-use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 /// A topic without rows in the range counts as this many bytes of a page, which bounds the transaction.
 const TOPIC_BYTES: usize = 256;
-/// One step of the scrub covers whole hours, until it has this many rows.
-const SCRUB_ROWS: i64 = 20_000;
 /// A scan yields the processor after this many rows. Despite its low priority, it would otherwise keep a core for
 /// its whole time slice, while the broker's thread waits.
 const YIELD_ROWS: u32 = 64;
@@ -41,24 +38,21 @@ pub struct ArchiveReader {
 impl ArchiveReader {
     /// # Errors
     /// If the file is missing, or is not an archive of this version.
-    pub fn open(path: &Path) -> Result<Self, ArchiveError> {
+    pub fn open(path: &Path) -> Result<Self, FileError> {
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = Connection::open_with_flags(path, flags)?;
         match schema::check(&connection)? {
             true => Ok(ArchiveReader { connection }),
-            false => Err(ArchiveError::Damaged("it is empty".to_owned())),
+            false => Err(FileError::Damaged("it is empty".to_owned())),
         }
     }
 
     /// The next rows of `range` whose topic `is_selected`.
-    ///
-    /// # Errors
-    /// If the file is unreadable, or a row is damaged.
-    pub fn page(
+    pub(super) fn page(
         &self,
         range: &RowRange,
         is_selected: &dyn Fn(&str) -> bool,
-    ) -> Result<RowPage, ArchiveError> {
+    ) -> Result<RowPage, FileError> {
         let transaction = self.connection.unchecked_transaction()?;
         let (mut page, mut bytes) = (RowPage::default(), 0);
         let mut topics =
@@ -92,7 +86,7 @@ impl ArchiveReader {
         after: (i64, i64),
         until_ms: i64,
         visit: &mut dyn FnMut(Row) -> ControlFlow<()>,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<(), FileError> {
         self.scan_with(CorruptRowPolicy::Fail, topic, after, until_ms, visit)
     }
 
@@ -103,7 +97,7 @@ impl ArchiveReader {
         after: (i64, i64),
         until_ms: i64,
         visit: &mut dyn FnMut(Row) -> ControlFlow<()>,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<(), FileError> {
         let mut statement = self.connection.prepare_cached(ROWS)?;
         let (mut rows, mut last) = (statement.query([topic_id, after.0, after.1, until_ms])?, after);
         let mut count = 0_u32;
@@ -112,13 +106,13 @@ impl ArchiveReader {
             if count.is_multiple_of(YIELD_ROWS) {
                 std::thread::yield_now();
             }
-            let row = match Row::read(topic, columns) {
+            let row = match read_row(topic, columns) {
                 Err(_) if on_damage == CorruptRowPolicy::SkipRow => continue,
                 row => row?,
             };
             // A damaged tree could otherwise repeat the same page for ever.
             if std::mem::replace(&mut last, (row.arrived_ms, row.id)) >= (row.arrived_ms, row.id) {
-                return Err(ArchiveError::Damaged("its readings are out of order".to_owned()));
+                return Err(FileError::Damaged("its readings are out of order".to_owned()));
             }
             if visit(row).is_break() {
                 break;
@@ -131,7 +125,7 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// If the file is unreadable.
-    pub fn topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Result<ArchivedTopics, ArchiveError> {
+    pub fn topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Result<ArchivedTopics, FileError> {
         let mut list = ArchivedTopics::default();
         let mut names = self.connection.prepare("SELECT name FROM topics ORDER BY name")?;
         for name in names.query_map([], |row| row.get::<_, String>(0))? {
@@ -147,7 +141,7 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// If the file is unreadable.
-    pub(crate) fn gaps(&self) -> Result<Vec<ArchiveGap>, ArchiveError> {
+    pub(crate) fn gaps(&self) -> Result<Vec<ArchiveGap>, FileError> {
         gaps(&self.connection)
     }
 
@@ -155,83 +149,85 @@ impl ArchiveReader {
     ///
     /// # Errors
     /// If the file is unreadable.
-    pub fn gaps_between(&self, since_ms: i64, until_ms: i64) -> Result<Vec<ArchiveGap>, ArchiveError> {
+    pub fn gaps_between(&self, since_ms: i64, until_ms: i64) -> Result<Vec<ArchiveGap>, FileError> {
         let mut gaps = self.gaps()?;
-        gaps.retain(|gap| gap.reason != GapReason::Starting && gap.overlap_ms(since_ms, until_ms) > 0);
+        gaps.retain(|gap| gap.is_reported() && gap.overlap_ms(since_ms, until_ms) > 0);
         Ok(gaps)
     }
 
-    /// Verifies the rows of some hours from `first_hour` on, and returns the next hour unless these were the last.
+    /// Verifies all rows in short transactions, and calls `on_step` between them.
     ///
     /// # Errors
     /// If the file is unreadable, or a row is damaged or missing.
-    pub fn scrub_step(&self, first_hour: i64) -> Result<Option<i64>, ArchiveError> {
-        let transaction = self.connection.unchecked_transaction()?;
-        let (mut expected, mut found, mut next) = (Digest::default(), Digest::default(), None);
-        for (hour, digest) in hours(&transaction, first_hour..i64::MAX)? {
-            if expected.0 >= SCRUB_ROWS {
-                next = Some(hour);
-                break;
+    pub fn scrub(&self, on_step: &mut dyn FnMut()) -> Result<(), FileError> {
+        let (digests, mut first) = (hours(&self.connection, 0..i64::MAX)?, 0);
+        loop {
+            let step = scrub_step(&digests, first);
+            first = step.end;
+            self.verify(step)?;
+            if first == i64::MAX {
+                return Ok(());
             }
-            expected.add(digest);
+            on_step();
         }
-        let until_ms = next.map_or(i64::MAX, |hour| hour.saturating_mul(HOUR_MS));
+    }
+
+    /// Compares the rows of the hours in `range` with their digests.
+    pub(super) fn verify(&self, range: Range<i64>) -> Result<(), FileError> {
+        let transaction = self.connection.unchecked_transaction()?;
+        let [since_ms, until_ms] = [range.start, range.end].map(|hour| hour.saturating_mul(HOUR_MS));
+        let (mut expected, mut found) = (Digest::default(), Digest::default());
+        hours(&transaction, range)?.into_values().for_each(|digest| expected.add(digest));
         let mut topics = transaction.prepare("SELECT id, name FROM topics ORDER BY name")?;
         for topic in topics.query_map([], |row| row.try_into())? {
             let (id, name): (i64, String) = topic?;
-            self.scan(
-                (id, &name.into()),
-                (first_hour.saturating_mul(HOUR_MS), i64::MIN),
-                until_ms,
-                &mut |row| {
-                    found.add(Digest(1, row.checksum().into()));
-                    ControlFlow::Continue(())
-                },
-            )?;
+            self.scan((id, &name.into()), (since_ms, i64::MIN), until_ms, &mut |row| {
+                found.add(Digest::of(&row));
+                ControlFlow::Continue(())
+            })?;
         }
         match found == expected {
-            true => Ok(next),
-            false => Err(ArchiveError::Damaged("its readings do not match their counts".to_owned())),
+            true => Ok(()),
+            false => Err(FileError::Damaged("its readings do not match their counts".to_owned())),
         }
     }
 
-    /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.
-    pub(crate) fn coverage(&self) -> Result<Option<(String, Vec<ArchiveGap>)>, ArchiveError> {
-        let (state, mut gaps) = (state(&self.connection)?, self.gaps()?);
-        gaps.push(super::gaps::open(state.synced_ms, LATEST_MS, GapReason::Restored));
-        gaps.iter_mut().for_each(|gap| gap.is_final = true);
-        Ok(state.data_set.map(|id| (id, gaps)))
-    }
-
-    /// The time up to which the file has every reading or a gap in its place, if it has ever been complete.
+    /// The state, with its gaps.
     ///
     /// # Errors
     /// If the file is unreadable.
-    pub fn synced_ms(&self) -> Result<Option<i64>, ArchiveError> {
-        Ok(Some(state(&self.connection)?.synced_ms).filter(|synced_ms| *synced_ms > 0))
+    pub fn state(&self) -> Result<CopyState, FileError> {
+        state_with_gaps(&self.connection)
     }
 }
 
-pub(super) fn state(connection: &Connection) -> Result<ArchiveState, ArchiveError> {
+pub(super) fn state_with_gaps(connection: &Connection) -> Result<CopyState, FileError> {
+    // A writer may commit between the two reads. In this order, no gap before `synced_ms` is missed.
+    let state = state(connection)?;
+    Ok(CopyState { gaps: gaps(connection)?, ..state })
+}
+
+/// The state without its gaps.
+pub(super) fn state(connection: &Connection) -> Result<CopyState, FileError> {
     let json =
         connection.query_row("SELECT json FROM state", [], |row| row.get::<_, String>(0)).optional()?;
     serde_json::from_slice(json.as_deref().unwrap_or("{}").as_bytes())
-        .map_err(|it| ArchiveError::Damaged(it.to_string()))
+        .map_err(|it| FileError::Damaged(it.to_string()))
 }
 
-pub(super) fn gaps(connection: &Connection) -> Result<Vec<ArchiveGap>, ArchiveError> {
+fn gaps(connection: &Connection) -> Result<Vec<ArchiveGap>, FileError> {
     let mut periods =
         connection.prepare("SELECT from_ms, to_ms, reason, is_final FROM periods ORDER BY id")?;
     let gaps = periods.query_map([], |row| row.try_into())?.map(|row| {
         let (from_ms, to_ms, reason, is_final): (i64, i64, String, bool) = row?;
         let reason =
-            serde_json::from_value(reason.into()).map_err(|it| ArchiveError::Damaged(it.to_string()))?;
+            serde_json::from_value(reason.into()).map_err(|it| FileError::Damaged(it.to_string()))?;
         Ok(ArchiveGap { from_ms, to_ms, reason, is_final })
     });
     gaps.collect()
 }
 
-pub(super) fn hours(connection: &Connection, range: Range<i64>) -> rusqlite::Result<BTreeMap<i64, Digest>> {
+pub(super) fn hours(connection: &Connection, range: Range<i64>) -> rusqlite::Result<HourDigests> {
     let mut hours =
         connection.prepare_cached("SELECT hour, count, checksum FROM hours WHERE hour >= ? AND hour < ?")?;
     hours
@@ -240,12 +236,29 @@ pub(super) fn hours(connection: &Connection, range: Range<i64>) -> rusqlite::Res
 }
 
 /// Appends the staged rows to `rows`, up to the first damaged one.
-pub(super) fn read_staged(connection: &Connection, rows: &mut Vec<Row>) -> Result<(), ArchiveError> {
+pub(super) fn read_staged(connection: &Connection, rows: &mut Vec<Row>) -> Result<(), FileError> {
     let name = "(SELECT name FROM topics WHERE topics.id = topic_id)";
     let mut staged = connection.prepare(&format!("SELECT {COLUMNS}, {name} FROM staging"))?;
     let mut staged = staged.query([])?;
     while let Some(columns) = staged.next()? {
-        rows.push(Row::read(&columns.get::<_, String>(9)?.into(), columns)?);
+        rows.push(read_row(&columns.get::<_, String>(9)?.into(), columns)?);
     }
     Ok(())
+}
+
+/// Reads a row whose statement selects the columns of `messages` in order, and verifies its checksum.
+fn read_row(topic: &ByteString, columns: &rusqlite::Row<'_>) -> Result<Row, FileError> {
+    let row = Row {
+        topic: topic.clone(),
+        arrived_ms: columns.get(1)?,
+        id: columns.get(2)?,
+        qos: columns.get(3)?,
+        retain: columns.get(4)?,
+        properties: columns.get(7)?,
+        payload: columns.get::<_, Vec<u8>>(8)?.into(),
+    };
+    match row.checksum() == columns.get::<_, i32>(6)? {
+        true => Ok(row),
+        false => Err(FileError::Damaged("a reading does not match its checksum".to_owned())),
+    }
 }

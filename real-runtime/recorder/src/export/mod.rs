@@ -44,7 +44,7 @@ pub use time::{
 };
 pub use warnings::describe_gap;
 
-use crate::archive::Row;
+use broker_core::internal::archive::{ArchiveGap, Row};
 use destination::ExportDestination;
 use discovery::ColumnDiscovery;
 use error::ExportError;
@@ -57,6 +57,7 @@ use scan::MessageSelection;
 use std::io::{self, Write};
 use std::path::Path;
 use table::TableWriter;
+use warnings::StoredGap;
 
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 ///
@@ -93,15 +94,18 @@ pub fn run_in_node(
     result.map_err(ExportError::into_node_failure)
 }
 
-/// The warnings for a copy of the selected rows of an archive that this process is writing: its gaps, and the
-/// filters that match no topic that `is_visible`.
+/// The warnings for a copy of the selected rows of an archive that this process is writing: the gaps of the
+/// archive and the `copied_gaps`, and the filters that match no topic that `is_visible`.
 ///
 /// # Errors
 /// If the file cannot be read.
 pub fn selection_warnings(
     request: &ExportRequest,
     is_visible: &dyn Fn(&str) -> bool,
+    copied_gaps: &[ArchiveGap],
 ) -> Result<Vec<String>, Failure> {
+    let copied_gaps =
+        Vec::from_iter(copied_gaps.iter().filter(|gap| gap.is_reported()).map(warnings::stored_gap));
     let warnings = DbReader::open_own(&request.database).and_then(|reader| {
         let selection = MessageSelection::find(
             &reader,
@@ -110,7 +114,7 @@ pub fn selection_warnings(
             request.range,
             is_visible,
         )?;
-        warnings::of_selection(&reader, &selection, &request.layout.zone)
+        warnings::of_selection(&reader, &selection, &copied_gaps, &request.layout.zone)
     });
     warnings.map_err(ExportError::into_node_failure)
 }
@@ -145,7 +149,7 @@ pub(crate) fn scan_file(
                     .map_err(ExportError::Consumer)
             })?;
         }
-        let gaps = warnings::gaps(&reader, range, &jiff::tz::TimeZone::UTC)?;
+        let gaps = warnings::gaps(&reader, range, &[], &jiff::tz::TimeZone::UTC)?;
         Ok(gaps.into_iter().chain(reader.missing_log()?).collect())
     };
     scan().map_err(|error: ExportError| error.into_import_failure(path))
@@ -155,6 +159,8 @@ pub(crate) fn scan_file(
 struct PreparedExport<'a> {
     request: &'a ExportRequest,
     reader: DbReader,
+    /// The gaps from before the first message was read.
+    gaps_before: Vec<StoredGap>,
     selection: MessageSelection,
     rows: RowBuilder<'a>,
 }
@@ -169,6 +175,7 @@ impl<'a> PreparedExport<'a> {
         reader: DbReader,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
+        let gaps_before = warnings::gaps_before(&reader, request.range)?;
         let selection = MessageSelection::find(
             &reader,
             &request.filters,
@@ -193,18 +200,18 @@ impl<'a> PreparedExport<'a> {
             }
         };
         let rows = RowBuilder::new(&request.layout, &request.fields, columns, has_omitted_fields, topics);
-        Ok(PreparedExport { request, reader, selection, rows })
+        Ok(PreparedExport { request, reader, gaps_before, selection, rows })
     }
 
     fn write(&mut self, output: &mut dyn Write, is_terminal: bool) -> Result<Vec<String>, ExportError> {
-        let PreparedExport { request, reader, selection, rows } = self;
+        let PreparedExport { request, reader, gaps_before, selection, rows } = self;
         let zone = &request.layout.zone;
         let mut table = TableWriter::start(output, &request.layout, rows.columns.names(), is_terminal)?;
         let mut decoder = PayloadDecoder::new(reader, selection);
         let outcome = selection
             .scan(reader, &mut |message| rows.write(message, &decoder.decode(message)?, &mut table))?;
         table.finish()?;
-        let mut warnings = warnings::collect(reader, selection, outcome, &rows.columns, zone)?;
+        let mut warnings = warnings::collect(reader, selection, gaps_before, outcome, &rows.columns, zone)?;
         warnings.extend(rows.findings.warnings(rows.columns.names(), selection, zone));
         Ok(warnings)
     }

@@ -4,7 +4,8 @@ use super::cell::Cell;
 use super::fields::{FieldColumns, walk};
 use super::time::TimeRange;
 use super::{payload, senml};
-use crate::archive::{ArchiveError, ArchiveReader};
+use crate::archive::gap_union::union;
+use crate::archive::{ArchiveReader, FileError};
 use quorate_common::admin_types::archive::{Plot, PlotPoint, PlotQuery};
 use rusqlite::OptionalExtension as _;
 use std::borrow::Cow;
@@ -28,7 +29,23 @@ pub fn plot(
     query: &PlotQuery,
     range: TimeRange,
     is_wanted: &dyn Fn() -> bool,
-) -> Result<Plot, ArchiveError> {
+) -> Result<Plot, FileError> {
+    let gaps_before = view.gaps_between(0, range.until_ms)?;
+    let mut plot = read_points(view, query, range, is_wanted)?;
+    plot.gaps = union(gaps_before, view.gaps_between(0, range.until_ms)?);
+    // Without a start in the query, only the rows determine the start of the plot.
+    let since_ms = plot.since_ms;
+    plot.gaps.retain(|gap| gap.overlap_ms(since_ms, range.until_ms) > 0);
+    Ok(plot)
+}
+
+/// The plot without its gaps.
+fn read_points(
+    view: &ArchiveReader,
+    query: &PlotQuery,
+    range: TimeRange,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<Plot, FileError> {
     let extent = "SELECT id, (SELECT min(arrived_ms) FROM messages WHERE topic_id = topics.id),
         (SELECT max(arrived_ms) FROM messages WHERE topic_id = topics.id) FROM topics WHERE name = ?";
     let extent = view.connection.query_row(extent, [&query.topic], |row| row.try_into()).optional()?;
@@ -39,7 +56,6 @@ pub fn plot(
     let steps = i64::from(query.steps.unwrap_or(STEPS_DEFAULT).clamp(1, STEPS_MAX));
     let mut plot =
         Plot { since_ms, until_ms, step_ms: (until_ms - since_ms + steps - 1) / steps, ..Plot::default() };
-    plot.gaps = view.gaps_between(since_ms, range.until_ms)?;
 
     let mut latest = view.connection.prepare(
         "SELECT payload FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?

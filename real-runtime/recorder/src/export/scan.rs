@@ -7,7 +7,7 @@
 use super::error::ExportError;
 use super::reader::DbReader;
 use super::time::TimeRange;
-use crate::archive::checksum;
+use broker_core::internal::archive::row_checksum;
 use broker_core::{TopicFilter, TopicName};
 use rusqlite::{Connection, OptionalExtension as _, Row};
 use std::cmp::Reverse;
@@ -301,8 +301,8 @@ fn read_batch<'a>(
             let (qos, retain) = (row.get(0)?, row.get(1)?);
             if is_archive {
                 let key = (&*topic.name, key.arrived_ms, key.id);
-                is_intact &=
-                    row.get::<_, i32>(4)? == checksum(key, (qos, retain), properties.as_deref(), &payload);
+                is_intact &= row.get::<_, i32>(4)?
+                    == row_checksum(key, (qos, retain), properties.as_deref(), &payload);
             }
             Ok(Message {
                 topic: &topic.name,

@@ -5,21 +5,25 @@ use super::fields::FieldColumns;
 use super::reader::DbReader;
 use super::scan::{MessageSelection, ScanOutcome, period};
 use super::time::{TimeRange, describe};
-use crate::archive;
+use crate::archive::gap_union::union_by_key;
 use jiff::tz::TimeZone;
-use quorate_common::admin_types::archive::ArchiveGap;
+use quorate_common::admin_types::archive::{ArchiveGap, GapReason};
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
 use rusqlite::{Connection, OptionalExtension as _};
 
+/// A row of `gaps`: its start, its end and its reason.
+pub(super) type StoredGap = (i64, i64, String);
+
 pub(super) fn collect(
     reader: &DbReader,
     selection: &MessageSelection,
+    gaps_before: &[StoredGap],
     outcome: ScanOutcome,
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = of_selection(reader, selection, zone)?;
+    let mut warnings = of_selection(reader, selection, gaps_before, zone)?;
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the retention".to_owned(),
@@ -39,9 +43,10 @@ pub(super) fn collect(
 pub(super) fn of_selection(
     reader: &DbReader,
     selection: &MessageSelection,
+    gaps_before: &[StoredGap],
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = gaps(reader, selection.range, zone)?;
+    let mut warnings = gaps(reader, selection.range, gaps_before, zone)?;
     warnings.extend(reader.missing_log()?);
     warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
     warnings.extend(selection.unused_exceptions.iter().map(|filter| {
@@ -66,39 +71,55 @@ fn describe_unmatched(filter: &str) -> String {
     format!("no recorded topic matches the filter {filter:?}{hint}")
 }
 
-/// Describes each of the recorder's gaps that overlaps `range`. A wrong clock can reverse a gap's times.
-pub(super) fn gaps(reader: &DbReader, range: TimeRange, zone: &TimeZone) -> Result<Vec<String>, ExportError> {
-    reader.read(|connection| read_gaps(connection, reader.is_archive, range, zone))
+/// The gaps in `range` that can disappear during an export. Only an archive fills its gaps.
+pub(super) fn gaps_before(reader: &DbReader, range: TimeRange) -> Result<Vec<StoredGap>, ExportError> {
+    if reader.is_archive { reader.read(|connection| read_gaps(connection, range)) } else { Ok(Vec::new()) }
 }
 
-fn read_gaps(
-    connection: &Connection,
-    is_archive: bool,
+/// Describes each gap that overlaps `range`, and those that an archive had `before` its rows were read.
+pub(super) fn gaps(
+    reader: &DbReader,
     range: TimeRange,
+    before: &[StoredGap],
     zone: &TimeZone,
-) -> rusqlite::Result<Vec<String>> {
-    if !is_archive && !connection.table_exists(None, "gaps")? {
-        return Ok(vec!["the table `gaps` was dropped, so missing messages cannot be reported".to_owned()]);
-    }
+) -> Result<Vec<String>, ExportError> {
+    reader.read(|connection| {
+        if !reader.is_archive && !connection.table_exists(None, "gaps")? {
+            return Ok(vec![
+                "the table `gaps` was dropped, so missing messages cannot be reported".to_owned(),
+            ]);
+        }
+        let mut gaps = read_gaps(connection, range)?;
+        if reader.is_archive {
+            gaps = union_by_key(before.to_vec(), gaps, StoredGap::clone);
+        }
+        Ok(gaps.iter().map(|gap| gap_warning(gap, reader.is_archive, zone)).collect())
+    })
+}
+
+/// A wrong clock can reverse a gap's times.
+fn read_gaps(connection: &Connection, range: TimeRange) -> rusqlite::Result<Vec<StoredGap>> {
     let mut statement = connection.prepare(
         "SELECT min(from_ms, to_ms) AS first, max(from_ms, to_ms) AS last, reason FROM gaps
          WHERE last >= ?1 AND first < ?2 ORDER BY id",
     )?;
-    let gaps = statement.query_map([range.since_ms, range.until_ms], |row| {
-        Ok(gap_warning((row.get(0)?, row.get(1)?), &row.get::<_, String>(2)?, is_archive, zone))
-    })?;
+    let gaps = statement.query_map([range.since_ms, range.until_ms], |row| StoredGap::try_from(row))?;
     gaps.collect()
+}
+
+pub(super) fn stored_gap(gap: &ArchiveGap) -> StoredGap {
+    (gap.from_ms, gap.to_ms, to_json(&gap.reason).as_str().unwrap_or_default().to_owned())
 }
 
 /// The warning for a gap of the archive.
 pub fn describe_gap(gap: &ArchiveGap, zone: &TimeZone) -> String {
-    gap_warning((gap.from_ms, gap.to_ms), to_json(&gap.reason).as_str().unwrap_or_default(), true, zone)
+    gap_warning(&stored_gap(gap), true, zone)
 }
 
-fn gap_warning((from_ms, to_ms): (i64, i64), reason: &str, is_archive: bool, zone: &TimeZone) -> String {
-    let (from, to) = (describe(from_ms, zone), describe(to_ms, zone));
-    let of_archive = serde_json::from_value(reason.into()).ok().filter(|_| is_archive);
-    let cause = of_archive.map_or_else(|| cause(reason), archive::cause);
+fn gap_warning((from_ms, to_ms, reason): &StoredGap, is_archive: bool, zone: &TimeZone) -> String {
+    let (from, to) = (describe(*from_ms, zone), describe(*to_ms, zone));
+    let of_archive = serde_json::from_value::<GapReason>(reason.as_str().into()).ok().filter(|_| is_archive);
+    let cause = of_archive.map_or_else(|| cause(reason).to_owned(), |it| it.to_string());
     format!("{cause}, so messages from {from} to {to} may be missing ({})", plain(reason))
 }
 

@@ -3,20 +3,20 @@
 use super::connection::{BackupConnection, undecodable};
 use super::disk_reserve;
 use super::progress::ProgressLine;
-use broker_core::ids::NodeId;
-use quorate_common::admin_types::archive::{ArchivePolicy, ArchiveStatus, GapReason};
+use broker_core::internal::archive::{ArchiveInventory, CopyId, Digest, HourDigests, RowExclusions, RowPage};
+use quorate_common::admin_types::archive::{ArchivePolicy, ArchiveStatus};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_common::output::write_stderr;
 use quorate_common::quantity::format_bytes;
 use quorate_node::util::clock;
-use quorate_recorder::archive::{
-    self, ArchiveError, ArchiveInventory, ArchiveReader, Digest, RowPage, Store, SyncMode,
-};
+use quorate_recorder::archive::{self, ArchiveReader, FileError, Store, SyncMode};
 use quorate_recorder::export::describe_utc;
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+
+/// How often a backup starts with a new inventory, if the node reopens its file meanwhile.
+const ATTEMPTS_MAX: u32 = 5;
 
 /// The path of the copy that belongs to the backup at `backup`.
 pub(super) fn path_beside(backup: &Path, policy: &ArchivePolicy) -> PathBuf {
@@ -28,7 +28,7 @@ pub(super) fn open(path: &Path, policy: &ArchivePolicy, notes: &mut Vec<String>)
     let failed = |error| failure(path, &error);
     // Opening the file rolls back an interrupted update.
     match Store::open(path, SyncMode::Backup).map(drop).and_then(|()| scrub(path)) {
-        Err(error @ ArchiveError::Damaged(_)) => {
+        Err(error @ FileError::Damaged(_)) => {
             archive::set_aside(path).map_err(failed)?;
             let kept = archive::damaged_path(path);
             notes.push(format!(
@@ -41,7 +41,7 @@ pub(super) fn open(path: &Path, policy: &ArchivePolicy, notes: &mut Vec<String>)
     }
     let (budget, now_ms) = (|bytes| budget(path, bytes), clock::wall().as_millis() as i64);
     let mut store = archive::open_or_salvage(path, SyncMode::Backup, &budget, now_ms).map_err(failed)?;
-    store.set_policy(&ArchivePolicy { id: policy.id.clone(), ..ArchivePolicy::default() }).map_err(failed)?;
+    store.update_state(|state| state.data_set = Some(policy.id.clone())).map_err(failed)?;
     Ok(store)
 }
 
@@ -60,7 +60,7 @@ pub(super) fn update(
     let mut store = open(path, policy, &mut notes)?;
     if let Err(error) = fetch(connection, &mut store, path) {
         // An empty file would look like a copy.
-        if is_new && store.inventory(true).hours.is_empty() {
+        if is_new && store.hours().is_empty() {
             drop(store);
             fs::remove_file(path).map_err(|error| failure(path, &error.into()))?;
         }
@@ -70,26 +70,44 @@ pub(super) fn update(
     Ok(notes)
 }
 
-/// Fetches the hours that differ.
+/// Fetches the hours that differ, also across a restart of the node.
 fn fetch(connection: &mut BackupConnection, store: &mut Store, path: &Path) -> Result<(), Failure> {
+    for _ in 0..ATTEMPTS_MAX {
+        match fetch_from_one_file(connection, store, path) {
+            Err(_) if connection.is_gone => {}
+            result => return result,
+        }
+    }
+    Err(file_replaced())
+}
+
+fn file_replaced() -> Failure {
+    Failure::run("the node's file was repaired or replaced during the backup; repeat the command")
+}
+
+fn fetch_from_one_file(
+    connection: &mut BackupConnection,
+    store: &mut Store,
+    path: &Path,
+) -> Result<(), Failure> {
     let failed = |error| failure(path, &error);
     let undecodable = || Failure::run(undecodable().to_string());
     let response = connection.post("/archive/inventory", None)?;
-    let (node, inventory): (NodeId, ArchiveInventory) =
+    let (copy, inventory): (CopyId, ArchiveInventory) =
         postcard::from_bytes(&response).map_err(|_| undecodable())?;
-    let (own, mut bytes) = (store.inventory(true), 0);
+    let (own, mut bytes) = (store.hours().clone(), 0);
     // A copy that cannot be completed must not take the space that the node's own archive could use.
     let growth = estimate_growth(connection, &own, &inventory)?;
     if growth > 0 && store.bytes() + growth > budget(path, store.bytes()) {
         return Err(no_room(path, &format!("about {} more", format_bytes(growth))));
     }
-    for mut range in inventory.ranges(|hour, digest| own.hours.get(&hour) == Some(&digest)) {
+    for mut range in inventory.ranges(|hour, digest| own.get(&hour) == Some(&digest)) {
         loop {
-            let request = postcard::to_allocvec(&(node, &range)).expect("encoding into memory does not fail");
+            let request = postcard::to_allocvec(&(copy, &range)).expect("encoding into memory does not fail");
             let response = connection.post("/archive/rows", Some(&request))?;
             let RowPage { rows, next } = RowPage::decode(&response).ok_or_else(undecodable)?;
-            store.set_budget(budget(path, store.bytes()));
-            store.insert(&rows, false).map_err(failed)?;
+            let bytes_max = budget(path, store.bytes());
+            store.insert_within(&rows, bytes_max).map_err(failed)?;
             bytes += response.len() as u64;
             connection.progress.show("copying the archive", bytes, None);
             range.after = next;
@@ -98,25 +116,23 @@ fn fetch(connection: &mut BackupConnection, store: &mut Store, path: &Path) -> R
             }
         }
     }
-    // The node's file may have been replaced between two pages.
-    let copied = store.inventory(true).hours;
+    // A purge or damage can have removed rows since the inventory.
+    let copied = store.hours();
     if inventory.hours.iter().any(|(hour, digest)| copied.get(hour).map_or(0, |own| own.0) < digest.0)
-        && !were_deleted(connection, &copied, &inventory)?
+        && !were_deleted(connection, copied, &inventory)?
     {
-        return Err(Failure::run(
-            "the node's file was repaired or replaced during the backup; repeat the command",
-        ));
+        return Err(file_replaced());
     }
-    store.follow(&inventory).map_err(failed)
+    store.update_state(|state| state.follow(&inventory)).map_err(failed)
 }
 
 /// The size of the readings that `own` lacks of `source`, from the mean size in the cluster's copies.
 fn estimate_growth(
     connection: &mut BackupConnection,
-    own: &ArchiveInventory,
+    own: &HourDigests,
     source: &ArchiveInventory,
 ) -> Result<u64, Failure> {
-    let lacking = |(hour, digest): (&i64, &Digest)| digest.0 - own.hours.get(hour).map_or(0, |own| own.0);
+    let lacking = |(hour, digest): (&i64, &Digest)| digest.0 - own.get(hour).map_or(0, |own| own.0);
     let missing: u64 = source.hours.iter().map(|hour| u64::try_from(lacking(hour)).unwrap_or(0)).sum();
     let copies = connection.api.get::<ArchiveStatus>("/archive")?.copies;
     let largest = copies.into_iter().filter_map(|copy| copy.status).max_by_key(|status| status.readings);
@@ -132,10 +148,9 @@ pub(super) fn sync_name(path: &Path) -> Result<(), Failure> {
 /// Returns notes on the content of the copy at `path`.
 pub(super) fn describe(path: &Path) -> Result<Vec<String>, Failure> {
     let store = Store::open(path, SyncMode::Backup).map_err(|error| failure(path, &error))?;
-    let summary = store.summary(clock::wall().as_millis() as i64);
     let mut notes =
-        vec![format!("{} has the archive, with {}.", path.display(), counted(summary.readings, "reading"))];
-    let gaps = summary.gaps.iter().filter(|gap| gap.reason != GapReason::Starting).count() as u64;
+        vec![format!("{} has the archive, with {}.", path.display(), counted(store.readings(), "reading"))];
+    let gaps = store.state().gaps.iter().filter(|gap| gap.is_reported()).count() as u64;
     notes.extend((gaps > 0).then(|| format!("It has {}; see `quorate archive`.", counted(gaps, "gap"))));
     Ok(notes)
 }
@@ -143,14 +158,14 @@ pub(super) fn describe(path: &Path) -> Result<Vec<String>, Failure> {
 /// Whether the rows that `copied` lacks of `earlier` have since been deleted from the archive.
 fn were_deleted(
     connection: &mut BackupConnection,
-    copied: &BTreeMap<i64, Digest>,
+    copied: &HourDigests,
     earlier: &ArchiveInventory,
 ) -> Result<bool, Failure> {
     let response = connection.post("/archive/inventory", None)?;
-    let Ok((_, current)) = postcard::from_bytes::<(NodeId, ArchiveInventory)>(&response) else {
+    let Ok((_, current)) = postcard::from_bytes::<(CopyId, ArchiveInventory)>(&response) else {
         return Ok(false);
     };
-    let count = |hours: &BTreeMap<i64, Digest>, hour| hours.get(hour).map_or(0, |it| it.0);
+    let count = |hours: &HourDigests, hour| hours.get(hour).map_or(0, |it| it.0);
     Ok(earlier
         .hours
         .iter()
@@ -174,12 +189,15 @@ pub(super) fn prune(
     }
     let purge = || {
         let mut store = Store::open(path, SyncMode::Backup)?;
-        let before = store.summary(0).readings;
-        store.set_policy(&policy)?;
-        store.spare(current);
-        while store.purge_step()? {}
-        store.finish_deletions(&policy)?;
-        Ok(before - store.summary(0).readings)
+        let before = store.readings();
+        let mut exclusions = RowExclusions::new(&policy, &store.state().deleted);
+        exclusions.spare(current);
+        let mut from = 0;
+        while let Some(next) = store.purge_step(&exclusions, from)? {
+            from = next;
+        }
+        store.update_state(|state| state.finish_deletions(&policy))?;
+        Ok(before - store.readings())
     };
     let deleted = purge().map_err(|error| failure(path, &error))?;
     Ok((deleted > 0).then(|| format!("Deleted {} from {}.", counted(deleted, "reading"), path.display())))
@@ -193,25 +211,22 @@ pub(super) fn verify(path: &Path) -> Result<String, Failure> {
             "{name} is missing; put it beside the backup, or add --no-archive to verify only the rest"
         )));
     }
-    let synced = scrub(path).and_then(|()| ArchiveReader::open(path)?.synced_ms());
-    let synced_ms = synced
-        .map_err(|error| failure(path, &error))?
-        .ok_or_else(|| Failure::run(format!("{name} was never completed; repeat the backup")))?;
+    let state = scrub(path).and_then(|()| ArchiveReader::open(path)?.state());
+    let synced_ms = state.map_err(|error| failure(path, &error))?.synced_ms;
+    if synced_ms <= 0 {
+        return Err(Failure::run(format!("{name} was never completed; repeat the backup")));
+    }
     Ok(format!("{name} has the archive up to {}, and is intact.", describe_utc(synced_ms)))
 }
 
-fn scrub(path: &Path) -> Result<(), ArchiveError> {
-    let (view, mut progress, mut hour) = (ArchiveReader::open(path)?, ProgressLine::new(), 0);
-    while let Some(next) = view.scrub_step(hour)? {
-        progress.show("verifying the archive", 0, None);
-        hour = next;
-    }
-    Ok(())
+fn scrub(path: &Path) -> Result<(), FileError> {
+    let mut progress = ProgressLine::new();
+    ArchiveReader::open(path)?.scrub(&mut || progress.show("verifying the archive", 0, None))
 }
 
-pub(super) fn failure(path: &Path, error: &ArchiveError) -> Failure {
+pub(super) fn failure(path: &Path, error: &FileError) -> Failure {
     match error {
-        ArchiveError::OverBudget => no_room(path, "more space"),
+        FileError::OverBudget => no_room(path, "more space"),
         error => Failure::run(format!("{}: {error}", path.display())),
     }
 }

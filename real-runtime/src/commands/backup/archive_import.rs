@@ -2,12 +2,12 @@
 
 use super::connection::{BackupConnection, undecodable};
 use crate::commands::admin::api::ApiClient;
+use broker_core::internal::archive::RowPage;
 use quorate_common::admin_types::archive::{
-    ArchiveStatus, ArrivalPeriod, ImportCoverageRequest, ImportResult, ImportedPage,
+    ArchiveStatus, ArrivalPeriod, CopyId, ImportCoverageRequest, ImportResult, ImportedPage,
 };
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
-use quorate_recorder::archive::RowPage;
 use quorate_recorder::{ImportSource, ImportedFile};
 use serde::Serialize;
 use std::path::Path;
@@ -39,7 +39,7 @@ pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<Import
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
     let (mut connection, mut report) = (BackupConnection::new(api), ImportReport::default());
-    let (mut nodes, mut period, mut bytes) = (None::<Vec<u32>>, None, 0);
+    let (mut copies, mut period, mut bytes) = (None::<Vec<CopyId>>, None, 0);
     let unfinished =
         |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));
     let ImportedFile { warnings, coverage } = source.read(&mut |rows| {
@@ -51,20 +51,20 @@ pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<Import
         let stored: ImportedPage =
             serde_json::from_slice(&response).map_err(|_| Failure::run(undecodable().to_string()))?;
         report.counts += stored.counts;
-        nodes.get_or_insert_with(|| stored.nodes.clone()).retain(|node| stored.nodes.contains(node));
+        copies.get_or_insert_with(|| stored.copies.clone()).retain(|copy| stored.copies.contains(copy));
         bytes += page.len() as u64;
         connection.progress.show("importing the readings", bytes, None);
         Ok(())
     })?;
     report.warnings = warnings;
-    let nodes = nodes.unwrap_or_default();
+    let copies = copies.unwrap_or_default();
     let holders = connection.api.get::<ArchiveStatus>("/archive")?.copies;
-    let late = holders.iter().filter(|copy| !nodes.contains(&copy.node));
+    let late = holders.iter().filter(|holder| !copies.iter().any(|copy| copy.node == holder.node));
     report
         .warnings
         .extend(late.map(|it| format!("node {} fetches the readings later; see `quorate archive`", it.node)));
     let is_foreign = coverage.as_ref().is_some_and(|(id, _)| *id != policy.id);
-    let request = ImportCoverageRequest { nodes, period, gaps: coverage.map(|(_, gaps)| gaps), is_foreign };
+    let request = ImportCoverageRequest { copies, period, coverage: coverage.map(|(_, it)| it), is_foreign };
     connection.api.post::<()>("/archive/coverage", &request).map_err(unfinished)?;
     Ok(report)
 }

@@ -1,12 +1,12 @@
 //! Copies the archive's files of stopped nodes to the directory of a backup.
 
 use super::archive_copy::{failure, open, sync_name};
-use quorate_common::admin_types::archive::ArchivePolicy;
+use broker_core::internal::archive::{ArchiveInventory, ArchivePolicy};
 use quorate_common::config::{ArchiveSection, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_node::util::clock;
 use quorate_recorder::ImportSource;
-use quorate_recorder::archive::{self, ArchiveError, ArchiveInventory, SyncMode};
+use quorate_recorder::archive::{self, FileError, SyncMode};
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -55,19 +55,17 @@ fn add(source: &Path, path: &Path, policy: &ArchivePolicy) -> Result<Vec<String>
     }
     let mut notes = Vec::new();
     let mut store = open(path, policy, &mut notes)?;
-    let imported = ImportSource::open(&duplicate)?.read(&mut |rows| {
-        store.set_budget(u64::MAX);
-        store.insert(&rows, false).map(drop).map_err(failed)
-    })?;
+    let imported = ImportSource::open(&duplicate)?
+        .read(&mut |rows| store.insert(&rows, false).map(drop).map_err(failed))?;
     // A damaged file cannot vouch for its period.
-    if imported.warnings.is_empty() && inventory.synced_ms > store.inventory(true).synced_ms {
-        store.follow(&inventory).map_err(failed)?;
+    if imported.warnings.is_empty() && inventory.synced_ms > store.state().synced_ms {
+        store.update_state(|state| state.follow(&inventory)).map_err(failed)?;
     }
     Ok([notes, imported.warnings].concat())
 }
 
 /// Turns `source` and its log into the single file `target`. Opening `source` itself would change it.
-fn duplicate_file(source: &Path, target: &Path) -> Result<ArchiveInventory, ArchiveError> {
+fn duplicate_file(source: &Path, target: &Path) -> Result<ArchiveInventory, FileError> {
     fs::copy(source, target)?;
     match fs::copy(source.with_extension("db-wal"), target.with_extension("db-wal")) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
@@ -76,7 +74,7 @@ fn duplicate_file(source: &Path, target: &Path) -> Result<ArchiveInventory, Arch
     let now_ms = clock::wall().as_millis() as i64;
     let mut store = archive::open_or_salvage(target, SyncMode::Backup, &|_| u64::MAX, now_ms)?;
     store.merge()?;
-    let inventory = store.inventory(true);
+    let inventory = store.state().inventory(store.hours().clone());
     drop(store);
     File::open(target)?.sync_all()?;
     Ok(inventory)

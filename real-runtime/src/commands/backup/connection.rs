@@ -29,6 +29,8 @@ pub(super) struct BackupConnection {
     pub(super) notes: Vec<String>,
     pub(super) retry_timeout: Duration,
     has_responded: bool,
+    /// Whether the node has answered the last request with 410: its object no longer exists.
+    pub(super) is_gone: bool,
     failing_since: Instant,
     pub(super) progress: ProgressLine,
 }
@@ -40,6 +42,7 @@ impl BackupConnection {
             notes: Vec::new(),
             retry_timeout: RETRY_TIMEOUT,
             has_responded: false,
+            is_gone: false,
             failing_since: Instant::now(),
             progress: ProgressLine::new(),
         }
@@ -62,6 +65,7 @@ impl BackupConnection {
     fn send(&mut self, method: Method, path: &str, body: Option<Vec<u8>>) -> Result<Bytes, CallError> {
         let response =
             self.api.send(method, path, body.map(|body| ("application/octet-stream", body.into())));
+        self.is_gone = response.as_ref().is_ok_and(|response| response.status == StatusCode::GONE);
         let response = response.map_err(|error| CallError::Connection(error.to_string()))?;
         self.has_responded = true;
         let is_transient = matches!(response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::CONFLICT);

@@ -117,6 +117,8 @@ impl FaultKind {
             | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::Admin { .. }
+            | FaultKind::Archive { .. }
+            | FaultKind::ArchiveStore { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. }
             | FaultKind::AdministerBridges { .. }

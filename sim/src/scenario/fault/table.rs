@@ -21,6 +21,7 @@ use super::row::{FaultFlags, FaultInfo, NodeField as _, fault_table};
 use super::{Direction, FaultKind};
 use crate::history::{ClientIndex, QoS};
 use crate::scenario::admin::{BridgeCommand, OperatorCommand};
+use crate::scenario::archive::{ArchiveCommand, StoreFault};
 use crate::scenario::options::BrokerOption;
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
@@ -457,5 +458,20 @@ fault_table! {
         name: "upgrade",
         about: "a node that runs an older version stops, and restarts with the current version",
         host: node,
+    }
+
+    // The archive.
+    Archive { node: NODE, command: ArchiveCommand::Backup } => {
+        keyword: "archive",
+        name: "archive command",
+        about: "the operator changes, exports, imports or backs up the archive",
+        node: node,
+        flags: [instantaneous],
+    }
+    ArchiveStore { node: NODE, fault: StoreFault::Hang } => {
+        keyword: "archive-store",
+        name: "archive store fault",
+        about: "the store of a node's copy of the archive is slow, full, failing or damaged",
+        node: node,
     }
 }

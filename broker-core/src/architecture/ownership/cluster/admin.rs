@@ -8,6 +8,7 @@ use crate::architecture::exports::OpenExports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::{CHANGE_TIMEOUT, OwnershipNode};
+use crate::archive::error::CopyError;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -15,6 +16,7 @@ use crate::gateway::Gateway;
 use crate::membership::settings::ChangeId;
 use crate::membership::{META, ShardMap};
 use crate::raft::RaftGroup;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// The interval at which an unanswered change of the settings is resent.
@@ -29,6 +31,7 @@ pub(crate) struct AdminRequests {
     reads: BTreeMap<u64, Instant>,
     exports: OpenExports,
     responses: AdminStepResults,
+    archive_frames: Vec<(NodeId, Bytes)>,
 }
 
 struct PendingSettingsChange {
@@ -110,6 +113,29 @@ impl AdminBackend for OwnershipNode {
         Ok(())
     }
 
+    fn is_linked(&self, peer: NodeId) -> bool {
+        self.peers.is_up(peer)
+    }
+
+    fn send_archive_frame(
+        &mut self,
+        to: NodeId,
+        frame: Bytes,
+        gateway: &mut Gateway,
+    ) -> Result<(), CopyError> {
+        let level = self.peers.level_of(to).filter(|_| self.peers.is_up(to)).ok_or(CopyError::Unreachable)?;
+        if level.min(self.max_level) < FeatureLevel::ARCHIVE_FRAMES {
+            return Err(CopyError::Outdated);
+        }
+        let frame = Frame::Admin(Box::new(AdminFrame::Archive(frame)));
+        self.send(vec![OutgoingFrame { to, frame }], gateway.turn());
+        Ok(())
+    }
+
+    fn take_archive_frames(&mut self) -> Vec<(NodeId, Bytes)> {
+        std::mem::take(&mut self.admin.archive_frames)
+    }
+
     fn take_responses(&mut self) -> AdminStepResults {
         let mut responses = std::mem::take(&mut self.admin.responses);
         responses.append(&mut self.shard_client.admin_responses);
@@ -120,7 +146,7 @@ impl AdminBackend for OwnershipNode {
 impl OwnershipNode {
     /// Sends the changes of the settings that are due, and fails the requests that have timed out.
     pub(crate) fn poll_admin(&mut self, now: Instant, out: &mut Frames) {
-        let AdminRequests { changes, reads, exports, responses } = &mut self.admin;
+        let AdminRequests { changes, reads, exports, responses, .. } = &mut self.admin;
         exports.drop_idle(now);
         let unanswered = reads.extract_if(.., |_, since| now.saturating_since(*since) >= CHANGE_TIMEOUT);
         responses.extend(unanswered.map(|(number, _)| (number, Err(AdminError::Unavailable))));
@@ -176,6 +202,7 @@ impl OwnershipNode {
                 self.on_metadata_update(from, &update, gateway.turn(), out);
                 self.report_directory_since(version, gateway);
             }
+            AdminFrame::Archive(frame) => self.admin.archive_frames.push((from, frame)),
             AdminFrame::MetadataRequest { revision } => {
                 out.push(OutgoingFrame { to: from, frame: self.metadata_answer(revision) });
             }

@@ -7,6 +7,7 @@ use crate::membership::metadata::MetadataUpdate;
 use crate::membership::settings::{ChangeId, SettingsChange, SettingsRefusal};
 use crate::shard::FencingToken;
 use crate::shard::admin::record::Qos2Exchanges;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The content of `Frame::Admin`. The variant order is part of the peer protocol.
@@ -26,12 +27,15 @@ pub(crate) enum AdminFrame {
     MetadataUpdate(MetadataUpdate),
     /// Asks for the receiver's metadata. The sender has this revision of the settings.
     MetadataRequest { revision: u64 },
+    /// A call or a reply of the archive, which encodes it.
+    Archive(Bytes),
 }
 
 impl AdminFrame {
     /// The lowest feature level that can decode this frame.
     pub(super) fn level(&self) -> FeatureLevel {
         match self {
+            AdminFrame::Archive(_) => FeatureLevel::ARCHIVE_FRAMES,
             AdminFrame::MetadataUpdate(_) | AdminFrame::MetadataRequest { .. } => {
                 FeatureLevel::SETTINGS_DELTAS
             }
@@ -80,6 +84,7 @@ mod tests {
             AdminFrame::Exchanges { session, exchanges: exchanges() },
             AdminFrame::MetadataUpdate(MetadataUpdate::example()),
             AdminFrame::MetadataRequest { revision: 300 },
+            AdminFrame::Archive("call".into()),
         ];
         let frames = frames.map(|frame| ("Admin", Frame::Admin(Box::new(frame))));
         check_golden_frames(&frames);

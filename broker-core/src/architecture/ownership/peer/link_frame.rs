@@ -32,7 +32,7 @@ pub(crate) enum LinkLane {
     ToLeader(ShardId),
     /// Answers and pushes. For the meta group, also the metadata.
     FromLeader(ShardId),
-    /// Message segments and the chunks of a backup.
+    /// Message segments, the chunks of a backup, and the archive's calls.
     Files,
 }
 

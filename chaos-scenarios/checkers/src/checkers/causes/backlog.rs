@@ -231,6 +231,12 @@ impl<'a> ClientBacklogs<'a> {
         topic.and_then(|topic| self.retained_bytes.get(&topic).copied()).unwrap_or(0)
     }
 
+    /// The bytes of a queue that keeps every message sent by `at`.
+    pub(super) fn undrained_bytes(&self, at: Instant) -> u64 {
+        let load = self.sent_by(at);
+        load.bytes + load.messages * ENTRY_BYTES
+    }
+
     /// The bytes of all messages that may be queued, retained or newly logged in `period`.
     pub(super) fn stored_bytes(&self, period: Period) -> u64 {
         let retained: u64 = self.retained_bytes.values().map(|bytes| bytes + ENTRY_BYTES).sum();

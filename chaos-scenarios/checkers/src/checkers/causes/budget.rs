@@ -8,7 +8,7 @@ use super::period::Period;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Model, SessionLifetime, SubscribedFilter};
 use broker_core::time::{Duration, Instant};
-use sim::scenario::Threshold;
+use sim::scenario::{FaultKind, Threshold};
 
 /// The bytes that the disk budget adds to the size of each message.
 const OVERHEAD_BYTES: u64 = 64;
@@ -20,9 +20,12 @@ const SMALL_SHARE: u64 = 256;
 /// identifier or shared subscription, if its backlog is known.
 pub(super) fn may_stop(cx: &FaultIndex<'_, '_>, name: Option<&str>, period: Period) -> bool {
     let (model, period) = (cx.model, cx.with_stale_news(period, Duration::from_secs(1)));
-    if model.scenario.threshold(Threshold::BacklogMarginBytes).is_none()
-        || cx.backlogs().stored_bytes(period) < cx.limit(|limits| limits.queue_bytes_max)
-    {
+    let has_margin = model.scenario.threshold(Threshold::BacklogMarginBytes).is_some();
+    let has_small_disk =
+        || model.faults.windows.iter().any(|it| matches!(it.kind, FaultKind::SmallDisk { .. }));
+    // Beside an archive, the queue of an absent client gives way whatever all queues have together.
+    let gives_way = cx.archive_sessions() > 0 && (has_margin || has_small_disk());
+    if !gives_way && (!has_margin || cx.stored_bytes(period) < cx.limit(|limits| limits.queue_bytes_max)) {
         return false;
     }
     let Some(name) = name.filter(|name| !reads_broker_topics(model, name)) else { return true };
@@ -50,7 +53,8 @@ fn reaches_threshold(cx: &FaultIndex<'_, '_>, load: QueueSize, period: Period) -
     let spaces = nodes.iter().filter_map(|spec| cx.disks().least_space(spec.node, period));
     let free = spaces.map(|bytes| bytes / 4 * 3).fold(margin, u64::min);
     let scale = |bytes: u64| bytes.saturating_mul(free) / margin;
-    let bytes_max = scale(scale(cx.limit(|limits| limits.queue_bytes_max)));
+    let beside_archive = if cx.archive_sessions() > 0 { margin } else { u64::MAX };
+    let bytes_max = scale(scale(cx.limit(|limits| limits.queue_bytes_max).min(beside_archive)));
     load.messages >= cx.limit(|limits| limits.queue_messages_max) / share
         || load.bytes + load.messages * OVERHEAD_BYTES >= bytes_max
 }

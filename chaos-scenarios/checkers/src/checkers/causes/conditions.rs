@@ -142,6 +142,18 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
         self.backlogs.get_or_init(|| ClientBacklogs::new(self.model, self.transit))
     }
 
+    /// An upper bound on the number of the archive's sessions. A former holder keeps its session for a while.
+    pub(super) fn archive_sessions(&self) -> u64 {
+        let scenario = self.model.scenario;
+        if self.model.archive.commands.is_empty() { 0 } else { scenario.topology.nodes.len() as u64 }
+    }
+
+    /// The bytes that the broker may store in `period`, for clients and in the archive's queues.
+    pub(super) fn stored_bytes(&self, period: Period) -> u64 {
+        let backlogs = self.backlogs();
+        backlogs.stored_bytes(period) + self.archive_sessions() * backlogs.undrained_bytes(period.until)
+    }
+
     /// The time by which the requests of the closed connection `conn` had reached their shards, or were lost.
     pub(super) fn requests_end_at(&self, conn: &Conn<'_>) -> Option<Instant> {
         let faults = &self.model.faults;
@@ -479,7 +491,7 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
         let spec = self.model.scenario.topology.nodes.iter().find(|spec| spec.node == node);
         // The reserve file, the spare files and the active segment.
         let preallocated = spec.map_or(0, |spec| 8 * spec.segment_bytes);
-        preallocated + 5 * self.backlogs().stored_bytes(period)
+        preallocated + 5 * self.stored_bytes(period)
     }
 
     /// Whether `node` may have refused new sessions and subscriptions for lack of memory in `period`.

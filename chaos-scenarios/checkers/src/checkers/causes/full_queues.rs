@@ -7,6 +7,7 @@ use crate::checkers::Violation;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::event::{DropReason, Event};
+use broker_core::internal::base::ids::is_archive;
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
 use sim::history::{EventKind, Packet, Publish, QoS};
@@ -38,6 +39,8 @@ fn may_refuse_topic(cx: &FaultIndex<'_, '_>, topic: &str, period: Period) -> boo
             }
         })
     }) || (is_bridged(model, &topic) && may_be_full(cx, None, period))
+        || (model.archive.may_record(topic.as_str())
+            && (model.archive.may_have_stopped(period.until) || may_be_full(cx, None, period)))
 }
 
 /// Whether a full queue may have refused the operator's message on `topic` between these times.
@@ -128,15 +131,15 @@ pub(super) fn unjustified_count(cx: &FaultIndex<'_, '_>, index: RecordIndex) -> 
     };
     // A node that replays its log repeats the report much later.
     let is_justified = cx.model.scenario.has_option(BrokerOption::DropOldest)
-        && may_be_full(cx, Some(client_id), Period::new(Instant::ZERO, record.at));
+        && (is_archive(client_id) || may_be_full(cx, Some(client_id), Period::new(Instant::ZERO, record.at)));
     (!is_justified).then(|| {
         let what = format!("'{client_id}' lost stored messages, which needs `drop_oldest` and a full queue");
         Violation::at(cx.model, index, what)
     })
 }
 
-/// Whether the queue of a client or group may have reached its limits or the disk budget. For a bridge's
-/// queue, everything sent so far counts.
+/// Whether the queue of a client or group may have reached its limits or the disk budget. For the queue of a
+/// bridge or of the archive, everything sent so far counts.
 fn may_be_full(cx: &FaultIndex<'_, '_>, name: Option<&str>, period: Period) -> bool {
     let (backlogs, bytes_max) = (cx.backlogs(), cx.limit(|limits| limits.queue_bytes_max));
     let load =

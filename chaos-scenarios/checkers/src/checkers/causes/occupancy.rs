@@ -74,7 +74,7 @@ fn peer_slots(cx: &FaultIndex<'_, '_>) -> u64 {
     if cx.is_federated() {
         (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64
     } else {
-        bridges(cx)
+        bridges(cx) + cx.archive_sessions()
     }
 }
 

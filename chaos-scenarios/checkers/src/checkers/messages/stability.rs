@@ -7,7 +7,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::EventKind;
 use sim::scenario::{BuggifyPoint, FaultKind};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A link that a fault has left half-open times out within this time.
 const AFTER_FAULT: Duration = Duration::from_millis(3_200);
@@ -37,6 +37,8 @@ impl UnstablePeriods {
         let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
         // The time by which the last lossless leadership transfer of each shard has ended.
         let mut transfers: BTreeMap<ShardId, Instant> = BTreeMap::new();
+        // A shard is unstable until its first election has ended.
+        let mut elected = BTreeSet::new();
         // The meta group routes no messages.
         let is_routing = |shard: ShardId| usize::from(shard.0) < model.scenario.shards();
         for record in &model.history.records {
@@ -61,7 +63,13 @@ impl UnstablePeriods {
                 EventKind::Broker {
                     event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
                     ..
-                } if is_routing(shard) => record.at,
+                } if is_routing(shard) => {
+                    if elected.insert(shard) {
+                        Instant::ZERO
+                    } else {
+                        record.at
+                    }
+                }
                 _ => continue,
             };
             unstable.push((from, record.at + AFTER_CHANGE));

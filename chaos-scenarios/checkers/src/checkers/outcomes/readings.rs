@@ -76,12 +76,15 @@ pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
     let limits = || model.scenario.topology.nodes.iter().map(|node| &node.limits);
     let messages = limits().map(|limits| limits.queue_messages_max).min()?;
     let bytes = limits().map(|limits| limits.queue_bytes_max).min()?;
-    if (messages, bytes) == (Limits::default().queue_messages_max, Limits::default().queue_bytes_max) {
+    let is_short =
+        |it: &FaultWindow<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
+    // An archive takes precedence on a short disk, whatever the limits are.
+    let gives_way = model.scenario.has_archive() && model.faults.windows.iter().any(is_short);
+    let default = Limits::default();
+    if (messages, bytes) == (default.queue_messages_max, default.queue_bytes_max) && !gives_way {
         return None;
     }
     // The limit of a queue falls with the free space, on disk or in the memory for the queues' index.
-    let is_short =
-        |it: &FaultWindow<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
     let has_small_index = model.scenario.threshold(Threshold::BacklogMemoryBytes).is_some();
     let bytes = if has_small_index || model.faults.windows.iter().any(is_short) { 0 } else { bytes };
     Some(QueueLimits { messages: messages.into(), bytes })

@@ -100,6 +100,8 @@ const QUEUEING: Duration = Duration::from_secs(4);
 const BULK_BYTES: u64 = 64 << 10;
 /// An upper bound for the headers of a message.
 const OVERHEAD_BYTES: u64 = 100;
+/// The most copies of the archive, each of which is a subscriber.
+const ARCHIVE_COPIES: u64 = 3;
 
 /// A message that a client has sent.
 struct LinkLoad {
@@ -146,12 +148,13 @@ fn loads(model: &Model<'_>, availability: &Availability) -> Vec<LinkLoad> {
         let EventKind::Sent { packet: Packet::Publish(publish), .. } = &record.kind else { return None };
         let topic = TopicName::parse(publish.topic.clone()).ok()?;
         let subscribers = model.sessions().filter(|(_, subs, _)| subs.iter().any(|sub| sub.matches(&topic)));
+        let copies = if model.archive.may_record(topic.as_str()) { ARCHIVE_COPIES } else { 0 };
         Some(LinkLoad {
             at: record.at,
             gateway: model.conns[&record.kind.conn()?].node,
             shard: availability.placement.topic_shard(&topic),
             payload_bytes: publish.payload.len() as u64,
-            subscribers: subscribers.count() as u64,
+            subscribers: subscribers.count() as u64 + copies,
         })
     });
     loads.collect()

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 /// - A drop of a message that was published before an election, or a drop while a node or link is slow,
 ///   because only the proposer counts a drop, when it applies the entry.
 /// - A status that is not green within 15 s of a fault or an election, or at any time after a loss of data, a
-///   small disk or a change of the membership.
+///   small disk or a change of the membership. A fault of a store of the archive counts, for 10 s longer.
 pub(in crate::checkers) const DEGRADATION_REPORTED: Checker = Checker {
     number: 96,
     name: "DegradationReported",
@@ -263,7 +263,14 @@ impl<'m, 'a> StatusChecker<'m, 'a> {
                 let mut begun = faults.windows.iter().filter(|fault| fault.from <= until);
                 faults.forgetful().is_some() || begun.any(|fault| fault.changes_membership())
             });
-            let is_judged = is_judged!(self.model, "warnings", may_persist => "a fault has lasting effects");
+            // A copy that stops or hangs leaves a full queue, which the status reports.
+            let has_faulty_store = quiet.is_some_and(|(from, until)| {
+                let mut stores = self.model.archive.store_faults.iter();
+                stores.any(|fault| fault.from <= until && from <= fault.until + LASTING)
+            });
+            let is_judged = is_judged!(self.model, "warnings",
+                may_persist => "a fault has lasting effects",
+                has_faulty_store => "a store of the archive has a fault");
             let (from, until) = quiet.filter(|_| is_judged)?;
             let (node, from, until) = (health.node, seconds(from), seconds(until));
             let what =

@@ -86,7 +86,11 @@ pub(super) fn session_limit(builder: &mut SwarmBuilder<'_>) {
     let shards = clients.iter().map(|it| placement.session_shard(&it.client_id));
     let shard = shards.max_by_key(|shard| at_home(*shard).count()).expect("a scenario has clients");
     // A bridge and an assigned identifier may need a session in any shard.
-    let limit = at_home(shard).count() + 2;
+    let mut limit = at_home(shard).count() + 2;
+    if builder.scenario.has_archive() {
+        // So may each holder of the archive.
+        limit += builder.scenario.topology.nodes.len();
+    }
     let start = Some(Instant::from_millis(builder.base.min));
     let surplus = limit + 1 - at_home(shard).filter(|it| it.connect_at == start).count();
     builder.set_limits(|limits| limits.sessions_max = u32::try_from(limit).expect("clients are few"));

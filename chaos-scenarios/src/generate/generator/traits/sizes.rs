@@ -73,6 +73,7 @@ pub(crate) fn low_threshold_range(threshold: Threshold) -> Option<(u64, u64)> {
     use Threshold as T;
     Some(match threshold {
         T::MessageSegmentBytes | T::BacklogMarginBytes | T::BacklogMemoryBytes => return None,
+        T::ArchiveIntervalMs | T::ArchiveQueueBytes | T::ArchiveImports => return None,
         T::SealsPerEntry | T::SegmentWrites | T::SnapshotWindow | T::ProgressBatchSessions => (1, 2),
         T::SegmentPages | T::SegmentReads | T::VerifyFiles | T::FetchFiles | T::SharedSkips => (1, 4),
         T::AppendsInFlight | T::PendingRequests | T::CleanRetainedMessages | T::HeldPackets => (1, 4),
@@ -250,11 +251,11 @@ fn lower(builder: &mut SwarmBuilder<'_>, threshold: Threshold, value: u64) {
 #[cfg(test)]
 mod tests {
     use super::{Threshold, low_threshold_range};
-    use crate::generate::generator::{cluster_scenario, scenario};
+    use crate::generate::generator::{cluster_scenario, dense_scenario, scenario};
 
     #[test]
     fn each_threshold_is_lowered_to_valid_values() {
-        let scenarios: Vec<_> = (0..200).map(cluster_scenario).collect();
+        let scenarios: Vec<_> = (0..200).map(cluster_scenario).chain((0..100).map(dense_scenario)).collect();
         for &threshold in Threshold::ALL {
             assert!(
                 low_threshold_range(threshold).is_none_or(|(min, _)| min >= threshold.minimum().into()),

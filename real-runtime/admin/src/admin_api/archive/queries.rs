@@ -1,44 +1,32 @@
-//! Runs queries on threads of low priority, and streams their output to this node or to another member.
+//! Formats the readings that a query selects, and passes the output to the event loop in chunks.
 
-use crate::admin_api::archive_state::copy::ArchiveLocation;
-use crate::admin_api::archive_state::queries::{ChunkBuffer, QueryChunk};
-use crate::admin_api::state::ApiServer;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_core::auth::{AclEntry, Action, Permissions};
-use broker_core::ids::NodeId;
+use broker_core::internal::archive::{QueryChunk, RowRange, StoreError};
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use quorate_common::admin_types::archive::{
     ArchiveGaps, ArchiveGapsQuery, ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
 };
 use quorate_node::simulation;
-use quorate_node::util::tasks::spawn_background;
-use quorate_recorder::archive::{ArchiveError, ArchiveReader, RowRange};
+use quorate_recorder::archive::{ArchiveDirectory, ArchiveReader, FileError, StoreExecutor};
 use quorate_recorder::export::{self, ExportRequest};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
+use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Mutex, mpsc};
-use tokio::task::spawn_local;
-use tokio::time::{Instant, timeout};
 
 const CHUNK_BYTES: usize = 128 << 10;
 /// The number of chunks that a query may be ahead of its client.
 const CHUNKS_MAX: usize = 4;
-/// How long a query waits for another one to end.
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a member's request waits for the next chunk, before the response tells it to ask again.
-const POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A query ends if its client does not read for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(300);
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The output of a query. Dropping it ends the query.
+pub(super) type ChunkReceiver = mpsc::Receiver<Result<QueryChunk, StoreError>>;
+
 /// A query with the rights of its user.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct ArchiveQuery {
     kind: QueryKind,
     /// The rules for subscriptions, each with whether it allows, and the decision without a matching rule.
@@ -47,7 +35,7 @@ pub(in crate::admin_api) struct ArchiveQuery {
     now: SystemTime,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) enum QueryKind {
     Export(ExportQuery),
     Database(ReadingSelection),
@@ -55,17 +43,6 @@ pub(in crate::admin_api) enum QueryKind {
     Topics(ArchivedTopicsQuery),
     Gaps(ArchiveGapsQuery),
 }
-
-/// The reason why a query does not start.
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::admin_api) enum QueryFailure {
-    /// Too many queries are running.
-    Busy(String),
-    Unavailable(String),
-}
-
-/// A chunk in Base64, or none yet.
-pub(super) type EncodedChunk = Option<QueryChunk<String>>;
 
 impl ArchiveQuery {
     pub(in crate::admin_api) fn new(kind: QueryKind, permissions: &Permissions, now: SystemTime) -> Self {
@@ -75,6 +52,11 @@ impl ArchiveQuery {
             rules: (rules.map(|rule| (rule.filter.clone(), rule.allow)).collect(), permissions.otherwise),
             now,
         }
+    }
+
+    /// The request that the core passes to a copy, which may be at another member.
+    pub(in crate::admin_api) fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).expect("a query is representable as JSON").into()
     }
 
     /// The validated selection and layout, for the file at `path`.
@@ -102,7 +84,7 @@ impl ArchiveQuery {
         &self,
         path: &Path,
         scratch: &ScratchFile,
-        output: &mut QueryOutput,
+        output: &mut ChunkSender,
     ) -> Result<Vec<String>, String> {
         let rule = |(filter, allow): &(TopicFilter, bool)| AclEntry {
             allow: *allow,
@@ -135,13 +117,15 @@ impl ArchiveQuery {
                 let range = RowRange { since_ms, until_ms, after: None };
                 let limits = (scratch.bytes_max(), &is_wanted as _);
                 let copied = view().and_then(|view| view.copy_to(&scratch.path, range, &is_selected, limits));
-                let file = copied.and_then(|()| Ok(File::open(&scratch.path)?));
+                let file = copied.and_then(|gaps| Ok((File::open(&scratch.path)?, gaps)));
                 let removed = fs::remove_file(&scratch.path);
-                // A gap that began during the copy must be reported too.
+                let (mut file, gaps) = file.map_err(describe_failure)?;
                 let warnings =
-                    export::selection_warnings(&request, &is_visible).map_err(|it| it.to_string())?;
-                file.and_then(|mut file| Ok(removed.and_then(|()| io::copy(&mut file, &mut output))?))
+                    export::selection_warnings(&request, &is_visible, &gaps).map_err(|it| it.to_string())?;
+                removed
+                    .and_then(|()| io::copy(&mut file, &mut output))
                     .map(|_| warnings)
+                    .map_err(FileError::from)
             }
             QueryKind::Plot(query) if !is_visible(&query.topic) => {
                 return Err("the user may not read this topic".to_owned());
@@ -160,228 +144,86 @@ impl ArchiveQuery {
                 gaps.and_then(|gaps| write_json(&mut output, &ArchiveGaps { gaps }))
             }
         };
-        result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(|error| match error {
-            ArchiveError::OverBudget => {
-                "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV".to_owned()
-            }
-            error => format!("cannot read the archive: {error}. If the node is repairing its file, try again later"),
-        })
+        result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(describe_failure)
     }
 }
 
-fn write_json(output: &mut impl Write, value: &impl Serialize) -> Result<Vec<String>, ArchiveError> {
+/// Returns the blocking work of the query with this `number`, whose `request` is an encoded [`ArchiveQuery`], and the
+/// receiver of its output.
+pub(super) fn prepare(
+    executor: &StoreExecutor,
+    number: u64,
+    request: Bytes,
+    queries_max: u16,
+) -> Result<(impl FnOnce() + Send + use<>, ChunkReceiver), StoreError> {
+    let (file, directory) = (executor.open_file()?, executor.directory().clone());
+    let scratch = ScratchFile { path: directory.download_path(number), directory, queries_max };
+    // A simulation has one thread, which must not block.
+    let (sender, chunks) = mpsc::channel(if simulation::is_active() { 1 << 20 } else { CHUNKS_MAX });
+    let work = move || {
+        let mut output = ChunkSender(sender);
+        let end = match serde_json::from_slice::<ArchiveQuery>(&request) {
+            Ok(query) => file
+                .read(|path| query.run(path, &scratch, &mut output))
+                .map(|result| result.map_or_else(QueryChunk::Failed, QueryChunk::End)),
+            Err(_) => Err(StoreError::Other("the query cannot be decoded; finish the upgrade".to_owned())),
+        };
+        // The client may have gone.
+        _ = output.send(end);
+    };
+    Ok((work, chunks))
+}
+
+fn describe_failure(error: FileError) -> String {
+    match error {
+        FileError::OverBudget => {
+            "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV"
+                .to_owned()
+        }
+        error => format!("cannot read the archive: {error}. If the node is repairing its file, try again later"),
+    }
+}
+
+fn write_json(output: &mut impl Write, value: &impl Serialize) -> Result<Vec<String>, FileError> {
     Ok(serde_json::to_writer(output, value).map(|()| Vec::new()).map_err(io::Error::from)?)
 }
 
 /// The temporary file of one query.
 struct ScratchFile {
     path: PathBuf,
-    location: ArchiveLocation,
+    directory: ArchiveDirectory,
     queries_max: u16,
 }
 
 impl ScratchFile {
+    /// The files of all queries together leave half of the free space to the copy.
     fn bytes_max(&self) -> u64 {
-        self.location.temporary_bytes_max(self.queries_max)
+        self.directory.disk().above_stop() / 2 / u64::from(self.queries_max)
     }
 }
 
 /// The sending end of a query, on its thread.
-struct QueryOutput(mpsc::Sender<QueryChunk>);
+struct ChunkSender(mpsc::Sender<Result<QueryChunk, StoreError>>);
 
-impl QueryOutput {
-    /// Waits until the client has room for `chunk`. A stalled client must not keep its slot for ever.
-    fn send(&self, mut chunk: QueryChunk) -> io::Result<()> {
-        let mut waited = Duration::ZERO;
-        loop {
-            match self.0.try_send(chunk) {
-                Ok(()) => return Ok(()),
-                Err(TrySendError::Full(unsent)) if waited < STALL_TIMEOUT => chunk = unsent,
-                Err(_) => return Err(io::ErrorKind::BrokenPipe.into()),
-            }
-            let delay = (waited / 8).max(Duration::from_micros(200)).min(Duration::from_millis(100));
-            std::thread::sleep(delay);
-            waited += delay;
-        }
+impl ChunkSender {
+    /// Waits until the client has room for `chunk`, or the core has ended the query.
+    fn send(&self, chunk: Result<QueryChunk, StoreError>) -> io::Result<()> {
+        // A simulation runs this inside the runtime, where `blocking_send` panics. Its channel is never full.
+        let is_sent = match self.0.try_send(chunk) {
+            Err(TrySendError::Full(chunk)) => self.0.blocking_send(chunk).is_ok(),
+            result => result.is_ok(),
+        };
+        if is_sent { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 }
 
-impl Write for QueryOutput {
+impl Write for ChunkSender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let part = &bytes[..bytes.len().min(CHUNK_BYTES)];
-        self.send(QueryChunk::Data(Bytes::copy_from_slice(part))).map(|()| part.len())
+        self.send(Ok(QueryChunk::Data(Bytes::copy_from_slice(part)))).map(|()| part.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-/// Starts `query` on this node's copy.
-async fn start(server: &ApiServer, query: ArchiveQuery) -> Result<mpsc::Receiver<QueryChunk>, QueryFailure> {
-    let (queries, location) = (&server.archive.queries, server.archive.copy.location.clone());
-    let queries_max = server.config.archive.queries_max;
-    let policy = server
-        .archive_policy()
-        .ok_or_else(|| QueryFailure::Unavailable("the node has no archive".to_owned()))?;
-    let Ok(Ok(slot)) = timeout(QUEUE_TIMEOUT, queries.slots.clone().acquire_owned()).await else {
-        return Err(QueryFailure::Busy(format!(
-            "the archive at node {} is busy with {queries_max} queries; try again later, or raise \
-             `archive.queries_max`",
-            server.cluster.own_id()
-        )));
-    };
-    let number = queries.started.replace_with(|number| *number + 1);
-    let path = location.path(&policy);
-    let scratch = ScratchFile { path: location.download_path(number), location, queries_max };
-    // A simulation has one thread, which must not block.
-    let (sender, chunks) = mpsc::channel(if simulation::is_active() { 1 << 20 } else { CHUNKS_MAX });
-    let work = move || {
-        let mut output = QueryOutput(sender);
-        let end = query.run(&path, &scratch, &mut output).map_or_else(QueryChunk::Failed, QueryChunk::End);
-        drop(slot);
-        // The client may have gone.
-        _ = output.send(end);
-    };
-    let spawned = spawn_background("archive-query", work);
-    spawned
-        .map(|()| chunks)
-        .map_err(|error| QueryFailure::Unavailable(format!("cannot start a thread: {error}")))
-}
-
-async fn receive(server: &ApiServer, chunks: &mut mpsc::Receiver<QueryChunk>) -> QueryChunk {
-    let ended = || {
-        QueryChunk::Failed("the client has paused for too long, or the query's thread has failed".to_owned())
-    };
-    let chunk = chunks.recv().await.unwrap_or_else(ended);
-    if matches!(chunk, QueryChunk::Failed(_)) {
-        server.archive.copy.is_suspect.set(true);
-    }
-    chunk
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct StartQuery(u64, ArchiveQuery);
-
-impl StartQuery {
-    pub(super) async fn run(self, server: &ApiServer) -> Result<Result<(), QueryFailure>, String> {
-        Ok(start(server, self.1).await.map(|chunks| {
-            let forwarded = Rc::new(Mutex::new(ChunkBuffer { chunks, last: None }));
-            server.archive.queries.forwarded.borrow_mut().insert(self.0, (Instant::now(), forwarded));
-        }))
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct ReadQuery {
-    id: u64,
-    number: u64,
-}
-
-impl ReadQuery {
-    pub(super) async fn run(self, server: &ApiServer) -> Result<EncodedChunk, String> {
-        let found =
-            server.archive.queries.forwarded.borrow_mut().get_mut(&self.id).map(|(read_at, forwarded)| {
-                *read_at = Instant::now();
-                forwarded.clone()
-            });
-        let found = found
-            .ok_or("the query has ended, because its node restarted or its client paused for too long")?;
-        let mut forwarded = found.lock().await;
-        if forwarded.last.as_ref().map_or(0, |(number, _)| number + 1) == self.number {
-            let Ok(chunk) = timeout(POLL_TIMEOUT, receive(server, &mut forwarded.chunks)).await else {
-                return Ok(None);
-            };
-            forwarded.last = Some((self.number, chunk));
-        }
-        match forwarded
-            .last
-            .clone()
-            .filter(|(number, _)| *number == self.number)
-            .ok_or("a chunk was skipped")?
-            .1
-        {
-            QueryChunk::Data(bytes) => Ok(Some(QueryChunk::Data(STANDARD.encode(bytes)))),
-            QueryChunk::End(warnings) => Ok(Some(QueryChunk::End(warnings))),
-            QueryChunk::Failed(error) => Ok(Some(QueryChunk::Failed(error))),
-        }
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct CancelQuery(u64);
-
-impl CancelQuery {
-    pub(super) async fn run(self, server: &ApiServer) -> Result<(), String> {
-        server.archive.queries.forwarded.borrow_mut().remove(&self.0);
-        Ok(())
-    }
-}
-
-/// The output of a query at any member. Dropping it ends the query.
-pub(super) struct QueryStream {
-    server: Rc<ApiServer>,
-    source: QuerySource,
-}
-
-enum QuerySource {
-    Own(mpsc::Receiver<QueryChunk>),
-    Member(NodeId, ReadQuery),
-}
-
-impl QueryStream {
-    pub(super) async fn start(
-        server: Rc<ApiServer>,
-        node: NodeId,
-        query: ArchiveQuery,
-    ) -> Result<Self, QueryFailure> {
-        if node == server.cluster.own_id() {
-            return Ok(QueryStream { source: QuerySource::Own(start(&server, query).await?), server });
-        }
-        let unavailable = |error| QueryFailure::Unavailable(format!("node {node} cannot answer: {error}"));
-        let id = super::random_u64().map_err(unavailable)?;
-        server.cluster.call_one(node, &StartQuery(id, query), CALL_TIMEOUT).await.map_err(unavailable)??;
-        Ok(QueryStream { source: QuerySource::Member(node, ReadQuery { id, number: 0 }), server })
-    }
-
-    /// The next chunk. Only data is followed by another one.
-    pub(super) async fn next(&mut self) -> QueryChunk {
-        let (node, read) = match &mut self.source {
-            QuerySource::Own(chunks) => return receive(&self.server, chunks).await,
-            QuerySource::Member(node, read) => (*node, read),
-        };
-        loop {
-            let chunk = match self.server.cluster.call_one(node, &*read, CALL_TIMEOUT).await {
-                Ok(None) => continue,
-                Ok(Some(QueryChunk::Data(text))) => {
-                    STANDARD.decode(text).map(|it| QueryChunk::Data(it.into())).map_err(|it| it.to_string())
-                }
-                Ok(Some(QueryChunk::End(warnings))) => Ok(QueryChunk::End(warnings)),
-                Ok(Some(QueryChunk::Failed(error))) | Err(error) => Err(error),
-            };
-            read.number += 1;
-            return chunk.unwrap_or_else(|error| QueryChunk::Failed(format!("node {node}: {error}")));
-        }
-    }
-}
-
-impl Drop for QueryStream {
-    fn drop(&mut self) {
-        if let QuerySource::Member(node, ReadQuery { id, .. }) = self.source {
-            // No task can be spawned here, because the runtime may be shutting down.
-            self.server.archive.queries.abandoned.borrow_mut().push((node, id));
-            self.server.archive.changed.notify_waiters();
-        }
-    }
-}
-
-/// Tells the members of the forwarded queries that have ended here.
-pub(super) async fn cancel_abandoned(server: Rc<ApiServer>) {
-    loop {
-        for (node, id) in server.archive.queries.abandoned.take() {
-            let server = server.clone();
-            spawn_local(async move { server.cluster.call_one(node, &CancelQuery(id), CALL_TIMEOUT).await });
-        }
-        server.archive.wait(super::TICK).await;
     }
 }

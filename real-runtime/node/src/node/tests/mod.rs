@@ -78,7 +78,7 @@ impl Broker for ScriptedCore {
                 );
             }
             Input::PeerUp { .. } | Input::PeerFrame { .. } | Input::PeerDown { .. } => {}
-            Input::SnapshotStored { .. } | Input::Shutdown => {}
+            Input::SnapshotStored { .. } | Input::Shutdown | Input::Archive(_) => {}
         }
         drop(observed);
         (self.script)(now, &input, &mut self.outputs);

@@ -24,7 +24,7 @@ impl Frame {
                     LinkLane::FromLeader(META)
                 }
                 AdminFrame::Exchanges { session, .. } => LinkLane::FromLeader(session.session_id.shard()),
-                AdminFrame::Exported { .. } => LinkLane::Files,
+                AdminFrame::Exported { .. } | AdminFrame::Archive(_) => LinkLane::Files,
             },
             Frame::Request { shard, .. }
             | Frame::StreamQueue { shard, .. }

@@ -39,13 +39,18 @@ async fn commit_dyn(call: &ApiCall, plan: &SettingsUpdateFn<'_>) -> Result<Setti
         changed.warnings.push(warning.to_owned());
         return Ok(changed);
     }
+    changed.warnings.extend(await_members(call).await);
+    Ok(changed)
+}
+
+/// Waits until the members have this node's settings, and returns a warning for each one that does not confirm it.
+pub(in crate::admin_api::v1::handlers) async fn await_members(call: &ApiCall) -> Vec<String> {
     let revision = AwaitRevision(call.node().borrow().settings().revision());
     let responses = call.cluster().call_all_within(&revision, REVISION_TIMEOUT).await;
     let behind = responses.iter().filter(|(_, response)| **response != Ok(true));
-    changed.warnings.extend(behind.map(|(node, _)| {
+    Vec::from_iter(behind.map(|(node, _)| {
         format!("node {node} has not confirmed the change, and applies it when it has caught up")
-    }));
-    Ok(changed)
+    }))
 }
 
 /// Checks that the value of `field` is not empty, and that a client could send it as an MQTT string.

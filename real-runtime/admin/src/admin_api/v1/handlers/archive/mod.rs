@@ -1,4 +1,4 @@
-//! The routes of the archive.
+//! The routes of the archive. Each validates its input, sends the core a request, and presents the outcome.
 
 pub(in crate::admin_api::v1) mod deletions;
 pub(in crate::admin_api::v1) mod filters;
@@ -8,28 +8,64 @@ pub(in crate::admin_api::v1) mod transfer;
 
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
-use broker_core::FeatureLevel;
+use broker_core::internal::archive::{
+    ArchiveError, ArchiveRequest, ArchiveResult, CopyError, Incompleteness,
+};
 use hyper::StatusCode;
-use quorate_common::admin_types::archive::ArchivePolicy;
-use std::rc::Rc;
+use quorate_node::node::Node;
+use quorate_recorder::export::describe_utc;
 
-/// Fails if the cluster cannot keep an archive.
-fn check_supported(call: &ApiCall) -> Result<(), ApiError> {
-    call.server
-        .archive_obstacle()
-        .map_or(Ok(()), |obstacle| Err(ApiError::new(StatusCode::CONFLICT, obstacle)))
+/// Runs a request that changes the policy. Its effect can depend on the cluster's feature level.
+async fn change(call: &ApiCall, request: ArchiveRequest) -> ArchiveResult {
+    Node::await_level_raise(call.node()).await;
+    Node::request_archive(call.node(), request).await
 }
 
-fn current_policy(call: &ApiCall) -> Result<Rc<ArchivePolicy>, ApiError> {
-    check_supported(call)?;
-    call.server.archive_policy().ok_or_else(no_archive)
+fn unexpected_response() -> ! {
+    unreachable!("the core has responded with another variant than the request documents")
 }
 
-/// Whether all members know the parts of the policy that are new in `level`. An older member would drop them.
-fn has_level(call: &ApiCall, level: FeatureLevel) -> bool {
-    call.node().borrow().metadata().is_none_or(|metadata| metadata.level() >= level)
+/// Describes the readings that an answer may lack.
+fn describe_lack(lack: &Incompleteness) -> String {
+    match lack {
+        Incompleteness::Fetching(reason) => format!("the copy is still fetching history, because {reason}"),
+        Incompleteness::Unconfirmed { synced_ms: 0, cause } => {
+            format!("any reading may be missing, because {cause}")
+        }
+        Incompleteness::Unconfirmed { synced_ms, cause } => {
+            format!("readings after {} may be missing, because {cause}", describe_utc(*synced_ms))
+        }
+    }
 }
 
-fn no_archive() -> ApiError {
-    ApiError::not_found("the cluster has no archive; start one with `quorate archive add FILTER`")
+impl From<ArchiveError> for ApiError {
+    fn from(error: ArchiveError) -> Self {
+        let message = error.to_string();
+        match error {
+            ArchiveError::Admin(error) => error.into(),
+            ArchiveError::Incomplete(lack) => {
+                Self::unavailable(format!("{message}: {}", describe_lack(&lack)))
+            }
+            ArchiveError::TooManyFilters(_)
+            | ArchiveError::TooManyRemovedFilters(_)
+            | ArchiveError::TooManyDeletions(_)
+            | ArchiveError::EmptyPeriod
+            | ArchiveError::InvalidTime => Self::bad_request(message),
+            ArchiveError::NoArchive
+            | ArchiveError::UnknownFilter
+            | ArchiveError::UnknownDeletion
+            | ArchiveError::NothingMatches => Self::not_found(message),
+            ArchiveError::Federated
+            | ArchiveError::NotServing
+            | ArchiveError::UnreadablePolicy
+            | ArchiveError::NeedsUpgrade(_)
+            | ArchiveError::AmbiguousDeletion => Self::new(StatusCode::CONFLICT, message),
+            ArchiveError::AtNode(_, CopyError::Busy(_)) => Self::new(StatusCode::TOO_MANY_REQUESTS, message),
+            ArchiveError::NotRecording
+            | ArchiveError::NoCopyAnswers(_)
+            | ArchiveError::NoCopyStores(_)
+            | ArchiveError::ImportIncomplete
+            | ArchiveError::AtNode(..) => Self::unavailable(message),
+        }
+    }
 }

@@ -1,17 +1,14 @@
 //! Shows the archive's policy, and has the steps that all its changes share.
 
-use super::{check_supported, no_archive};
-use crate::admin_api::archive::calls::{COUNT_TIMEOUT, CountExcluded};
-use crate::admin_api::archive::{coordinator, routing};
+use crate::admin_api::archive::{self, calls::FetchStatus};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
-use crate::admin_api::v1::handlers::access::commit::{commit, parse_filter};
-use broker_core::internal::archive::can_record;
-use quorate_common::admin_types::archive::{ArchiveCopy, ArchivePolicy, ArchiveStatus, ReadingCount};
-use quorate_common::admin_types::v1::access::SettingsChanged;
-use quorate_node::access::archive;
-use quorate_recorder::export::TimeRange;
+use crate::admin_api::v1::handlers::access::commit::parse_filter;
+use broker_core::ids::NodeId;
+use broker_core::internal::archive::{ArchiveError, ArchiveRequest, can_record};
+use quorate_common::admin_types::archive::{ArchiveCopy, ArchiveStatus, ReadingCount};
+use quorate_node::node::Node;
 
 /// All filters of the policy must fit into one change of the settings.
 const FILTER_BYTES_MAX: usize = 512;
@@ -21,47 +18,25 @@ pub(in crate::admin_api::v1) async fn status(
     (): (),
     (): (),
 ) -> Result<Json<ArchiveStatus>, ApiError> {
-    check_supported(&call)?;
-    let Some(policy) = call.server.archive_policy() else { return Ok(Json(ArchiveStatus::default())) };
-    let mut statuses = coordinator::statuses(&call.server, true).await;
-    let copies = policy.holders.iter().map(|node| ArchiveCopy { node: *node, status: statuses.remove(node) });
-    Ok(Json(ArchiveStatus { copies: copies.collect(), policy: Some(ArchivePolicy::clone(&policy)) }))
+    // The core refuses each request if the cluster cannot keep an archive.
+    Node::request_archive(call.node(), ArchiveRequest::Report { is_exact: false }).await?;
+    let Some(policy) = archive::policy(call.node()) else { return Ok(Json(ArchiveStatus::default())) };
+    let statuses = call.cluster().read_all(&FetchStatus { is_exact: true }).await.responses;
+    let copy =
+        |node: &u32| ArchiveCopy { node: *node, status: statuses.get(&NodeId(*node)).cloned().flatten() };
+    let copies = policy.holders.iter().map(copy).collect();
+    Ok(Json(ArchiveStatus { copies, policy: Some(policy) }))
 }
 
-/// Counts the readings that `request` selects, in the best copy. A change must be possible while no copy answers, so
-/// the result is then a lower bound of zero, and `warnings` has the cause.
-pub(super) async fn count(
-    call: &ApiCall,
-    request: &CountExcluded,
+/// A change is possible while no copy answers. Its count is then a lower bound of zero, and `warnings` has the cause.
+pub(super) fn count_or_warn(
+    count: Result<ReadingCount, ArchiveError>,
     warnings: &mut Vec<String>,
 ) -> ReadingCount {
-    let counted = async {
-        let choice =
-            routing::choose(&call.server, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX }).await?;
-        let count = call.cluster().call_one(choice.node, request, 2 * COUNT_TIMEOUT).await?;
-        Ok::<_, String>(ReadingCount {
-            is_lower_bound: count.is_lower_bound || choice.lack.is_some(),
-            ..count
-        })
-    };
-    counted.await.unwrap_or_else(|error| {
+    count.unwrap_or_else(|error| {
         warnings.push(format!("the readings cannot be counted: {error}"));
         ReadingCount { is_lower_bound: true, ..ReadingCount::default() }
     })
-}
-
-/// Commits a change of the policy, or of `default` if there is none.
-pub(super) async fn change(
-    call: &ApiCall,
-    default: Option<&ArchivePolicy>,
-    change: &dyn Fn(&mut ArchivePolicy) -> Result<(), ApiError>,
-) -> Result<SettingsChanged, ApiError> {
-    check_supported(call)?;
-    commit(call, |_, settings, _| {
-        let mut policy = archive::policy(settings).or_else(|| default.cloned()).ok_or_else(no_archive)?;
-        change(&mut policy).map(|()| vec![archive::entry(&policy)])
-    })
-    .await
 }
 
 pub(super) fn check_filter(call: &ApiCall, text: &str) -> Result<(), ApiError> {

@@ -1,16 +1,15 @@
 //! The routes that read the archive, with the rights of the caller.
 
-use super::current_policy;
-use crate::admin_api::archive::failover::FailoverStream;
-use crate::admin_api::archive::queries::{ArchiveQuery, QueryFailure, QueryKind};
-use crate::admin_api::archive::{now_ms, routing};
-use crate::admin_api::archive_state::queries::QueryChunk;
+use super::{describe_lack, unexpected_response};
+use crate::admin_api::archive::now_ms;
+use crate::admin_api::archive::queries::{ArchiveQuery, QueryKind};
 use crate::admin_api::v1::body::{FileDownload, Json};
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::repeated::MultiValueQuery;
 use broker_core::TopicName;
 use broker_core::auth::Action;
+use broker_core::internal::archive::{ArchiveError, ArchiveRequest, ArchiveResponse, QueryOutput};
 use futures_util::stream;
 use http_body_util::StreamBody;
 use hyper::StatusCode;
@@ -23,6 +22,9 @@ use quorate_common::admin_types::archive::{
 };
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
+use quorate_node::node::Node;
+use quorate_node::node::archive::QueryGuard;
+use quorate_node::production::ProductionNode;
 use serde::de::DeserializeOwned;
 use std::io;
 use std::path::PathBuf;
@@ -43,7 +45,7 @@ pub(in crate::admin_api::v1) async fn export(
         ExportFormat::Jsonl => "application/x-ndjson",
     };
     let is_partial = query.selection.partial;
-    download(media_type, start(&call, QueryKind::Export(query), is_partial).await?).await
+    Ok(download(media_type, start(&call, QueryKind::Export(query), is_partial).await?))
 }
 
 pub(in crate::admin_api::v1) async fn database(
@@ -53,7 +55,7 @@ pub(in crate::admin_api::v1) async fn database(
 ) -> Result<FileDownload, ApiError> {
     repair_filters(&mut selection)?;
     let is_partial = selection.partial;
-    download("application/vnd.sqlite3", start(&call, QueryKind::Database(selection), is_partial).await?).await
+    Ok(download("application/vnd.sqlite3", start(&call, QueryKind::Database(selection), is_partial).await?))
 }
 
 pub(in crate::admin_api::v1) async fn plot(
@@ -105,65 +107,79 @@ fn repair_filters(selection: &mut ReadingSelection) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Starts a query at the best copy. Also returns what the answer may lack, which it may only if it `is_partial`.
+/// The output of a query. Dropping it ends the query.
+struct QueryStream {
+    node: ProductionNode,
+    guard: QueryGuard,
+    /// The first output, until it is taken.
+    first: Option<QueryOutput>,
+}
+
+impl QueryStream {
+    /// The next output. Only data is followed by another one.
+    async fn next(&mut self) -> Result<QueryOutput, ArchiveError> {
+        if let Some(first) = self.first.take() {
+            return Ok(first);
+        }
+        let response = Node::request_archive(&self.node, self.guard.next_output()).await?;
+        let ArchiveResponse::Output(output, _) = response else { unexpected_response() };
+        Ok(output)
+    }
+}
+
+/// Starts a query, and waits for its first output, so that an early failure gets its status and message. Also returns
+/// the readings that the answer may lack, which requires that it `is_partial`.
 async fn start(
     call: &ApiCall,
     kind: QueryKind,
     is_partial: bool,
-) -> Result<(FailoverStream, Option<String>), ApiError> {
-    current_policy(call)?;
+) -> Result<(QueryStream, Option<String>), ApiError> {
     let query =
         ArchiveQuery::new(kind, &call.permissions, UNIX_EPOCH + Duration::from_millis(now_ms() as u64));
     let range = query.request(PathBuf::new()).map_err(ApiError::bad_request)?.range;
-    let choice = routing::choose(&call.server, range).await.map_err(ApiError::unavailable)?;
-    if let Some(lack) = choice.lack.as_ref().filter(|_| !is_partial) {
-        return Err(ApiError::unavailable(format!(
-            "{lack}; try again later, or accept that with `partial=true` (for `quorate export`: --partial)"
-        )));
-    }
-    match FailoverStream::start(call.server.clone(), choice.node, query, range).await {
-        Ok(stream) => Ok((stream, choice.lack)),
-        Err(QueryFailure::Busy(message)) => Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message)),
-        Err(QueryFailure::Unavailable(message)) => Err(ApiError::unavailable(message)),
-    }
-}
-
-async fn collect<T: DeserializeOwned>(mut stream: FailoverStream) -> Result<T, ApiError> {
-    let mut json = Vec::new();
-    loop {
-        match stream.next().await {
-            QueryChunk::Data(bytes) => json.extend_from_slice(&bytes),
-            QueryChunk::End(_) => {
-                return serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()));
-            }
-            QueryChunk::Failed(error) => return Err(ApiError::unavailable(error)),
+    let request =
+        ArchiveRequest::Query { period: range.since_ms..range.until_ms, request: query.encode(), is_partial };
+    let (guard, response) = Node::query_archive(call.node(), request).await?;
+    match response {
+        Ok(ArchiveResponse::Output(first, lack)) => {
+            let stream = QueryStream { node: call.node().clone(), guard, first: Some(first) };
+            Ok((stream, lack.as_ref().map(describe_lack)))
         }
+        Ok(_) => unexpected_response(),
+        Err(ArchiveError::Incomplete(lack)) => Err(ApiError::unavailable(format!(
+            "{}; try again later, or accept that with `partial=true` (for `quorate export`: --partial)",
+            describe_lack(&lack)
+        ))),
+        Err(error) => Err(error.into()),
     }
 }
 
-/// Streams the output. The first chunk precedes the response, so that an early failure gets its status and message.
-async fn download(
-    media_type: &'static str,
-    (mut stream, lack): (FailoverStream, Option<String>),
-) -> Result<FileDownload, ApiError> {
-    let first = match stream.next().await {
-        QueryChunk::Failed(error) => return Err(ApiError::unavailable(error)),
-        chunk => chunk,
-    };
-    let frames = stream::unfold(Some((stream, Some(first), lack)), async |state| {
-        let (mut stream, first, lack) = state?;
-        Some(match if let Some(chunk) = first { chunk } else { stream.next().await } {
-            QueryChunk::Data(bytes) => (Ok(Frame::data(bytes)), Some((stream, None, lack))),
-            QueryChunk::End(warnings) => {
+async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiError> {
+    let mut json = Vec::new();
+    while let QueryOutput::Data(bytes) = stream.next().await? {
+        json.extend_from_slice(&bytes);
+    }
+    serde_json::from_slice(&json).map_err(|error| ApiError::unavailable(error.to_string()))
+}
+
+/// Streams the output, and then its warnings in a trailer.
+fn download(media_type: &'static str, (stream, lack): (QueryStream, Option<String>)) -> FileDownload {
+    let frames = stream::unfold(Some((stream, lack)), async |state| {
+        let (mut stream, lack) = state?;
+        let output = stream.next().await;
+        Some(match output {
+            Ok(QueryOutput::Data(bytes)) => (Ok(Frame::data(bytes)), Some((stream, lack))),
+            Ok(QueryOutput::End(warnings)) => {
                 (Ok(Frame::trailers(trailer(lack.into_iter().chain(warnings).collect()))), None)
             }
-            QueryChunk::Failed(error) => {
+            Err(error) => {
+                let error = error.to_string();
                 tracing::warn!(name: "download_failed", target: "storage", "a download was aborted: {}", plain(&error));
                 (Err(io::Error::other(error)), None)
             }
         })
     });
-    Ok(FileDownload(media_type, Box::pin(StreamBody::new(frames))))
+    FileDownload(media_type, Box::pin(StreamBody::new(frames)))
 }
 
 fn trailer(mut warnings: Vec<String>) -> HeaderMap {

@@ -1,0 +1,206 @@
+//! A conformance test for the [contract of a store](super::store), run against SQLite and the simulated store.
+//!
+//! It does not test durability, which only shows after a power loss, or queries, whose format is the driver's.
+
+use super::budget::BudgetRule;
+use super::copy_state::CopyState;
+use super::error::StoreError;
+use super::exclusions::RowExclusions;
+use super::gaps::{ArchiveGap, GapReason};
+use super::inventory::{Digest, HOUR_MS, HourDigests};
+use super::policy::{ArchivePolicy, Deletion};
+use super::row::{Row, RowRange};
+use super::store::{
+    OpenRequest, ReadJob, StoreJob, StoreReply, StoreResult, StoreUsage, WriteJob, WriteReply,
+};
+use std::sync::Arc;
+
+/// An hour in 2027.
+const START_MS: i64 = 500_000 * HOUR_MS;
+const NOW_MS: i64 = START_MS + 100 * HOUR_MS;
+/// The ID of the data set.
+pub const DATA_SET: &str = "conformance";
+
+/// A store with an empty directory, and the means to tamper with its file.
+pub trait TestedStore {
+    /// Runs a job to its end.
+    fn run(&mut self, job: StoreJob) -> StoreResult;
+    /// Changes the payload of the merged row with this ID, but not its checksum.
+    fn damage_row(&mut self, id: i64);
+    /// Removes the merged row with this ID, but leaves it in its hour's digest.
+    fn hide_row(&mut self, id: i64);
+    /// Deletes the file while it is open.
+    fn delete_file(&mut self);
+}
+
+/// Exercises all jobs except queries.
+///
+/// # Panics
+/// If the store violates its contract.
+pub fn check(store: &mut dyn TestedStore) {
+    assert_eq!(store.run(StoreJob::Open(request(false, false))), Ok(StoreReply::Absent));
+    for test in [rows_and_state_persist, foreign_rows_are_skipped, purges_are_exact, damage_becomes_a_gap] {
+        let (state, usage) = open(store, false);
+        assert_eq!((state, usage.readings(0..i64::MAX)), (CopyState::default(), 0), "a new file is empty");
+        test(store);
+        store.delete_file();
+        let merge = || StoreJob::Write(WriteJob::Merge { checkpoint: false });
+        assert_eq!(store.run(merge()), Err(StoreError::Moved));
+        assert_eq!(store.run(merge()), Err(StoreError::Closed));
+    }
+}
+
+fn rows_and_state_persist(store: &mut dyn TestedStore) {
+    let all = rows(600, 4_000);
+    let repeated = [&all[300..], &all[100..400]].concat();
+    let usage = write(store, WriteJob::Append { rows: repeated, state: Box::new(state()) }).usage;
+    assert!(usage.staged_rows == 0 || usage.first_staged_ms == Some(all[100].arrived_ms));
+    let (reopened_state, reopened) = open(store, false);
+    assert_eq!(reopened_state, state());
+    assert_eq!((reopened.staged_rows, reopened.first_staged_ms), (usage.staged_rows, usage.first_staged_ms));
+
+    let inserted = write(store, WriteJob::Insert { rows: all[..200].to_vec(), skips_recorded: false });
+    assert_eq!((inserted.added, inserted.usage.staged_rows), (100, 0), "an insert merges first");
+    assert_eq!(*inserted.usage.hours, digests(&all));
+    assert!(read(store, RowRange::ALL) == sorted(all.clone()), "the pages have each row once, in order");
+    let range = RowRange { since_ms: all[70].arrived_ms, until_ms: all[90].arrived_ms, after: None };
+    assert!(read(store, range) == sorted(all[70..90].to_vec()), "a range includes only its start");
+    assert_eq!(verify(store, 0..i64::MAX), Ok(StoreReply::Done));
+}
+
+fn foreign_rows_are_skipped(store: &mut dyn TestedStore) {
+    let recorded = rows(2, 1);
+    write(store, WriteJob::Append { rows: recorded.clone(), state: Box::new(state()) });
+    let twin = Row { id: -1, ..recorded[0].clone() };
+    let foreign = vec![twin.clone(), Row { id: -2, payload: "other".into(), ..recorded[1].clone() }];
+    assert_eq!(write(store, WriteJob::Insert { rows: foreign, skips_recorded: true }).added, 1);
+    assert_eq!(write(store, WriteJob::Insert { rows: vec![twin], skips_recorded: false }).added, 1);
+}
+
+fn purges_are_exact(store: &mut dyn TestedStore) {
+    let all = rows(900, 4_000);
+    write(store, WriteJob::Insert { rows: all[..890].to_vec(), skips_recorded: false });
+    let deleting = |filter: &str, since: usize, until_ms| {
+        let since_ms = all[since].arrived_ms;
+        let deletion = Deletion { filter: filter.to_owned(), since_ms, until_ms, requested_ms: 1 };
+        RowExclusions::new(&ArchivePolicy { deletions: vec![deletion], ..ArchivePolicy::default() }, &[])
+    };
+    let (excluded, except) = (deleting("#", 30, all[896].arrived_ms), deleting("lab/1", 0, i64::MAX));
+    let Ok(StoreReply::Count(count)) =
+        store.run(StoreJob::Read(ReadJob::Count { excluded: excluded.clone(), except }))
+    else {
+        panic!("the store cannot count")
+    };
+    assert_eq!((count.readings, count.topics, count.is_lower_bound), (573, 2, false));
+
+    let staged = WriteJob::Append { rows: all[890..].to_vec(), state: Box::new(state()) };
+    let mut reply = WriteReply { purge_from: Some(0), ..write(store, staged) };
+    let (exclusions, bytes) = (Arc::new(excluded), reply.usage.bytes);
+    while let Some(from) = reply.purge_from {
+        reply = write(store, WriteJob::Purge { exclusions: exclusions.clone(), from });
+    }
+    let kept = [&all[..30], &all[896..]].concat();
+    assert_eq!(*reply.usage.hours, digests(&kept));
+    assert!(read(store, RowRange::ALL) == sorted(kept), "a purge also deletes staged rows");
+    assert!(reply.usage.bytes < bytes / 2, "a purge frees space");
+}
+
+fn damage_becomes_a_gap(store: &mut dyn TestedStore) {
+    let mut all = rows(200, 10);
+    write(store, WriteJob::Insert { rows: all[..190].to_vec(), skips_recorded: false });
+    write(store, WriteJob::Append { rows: all[190..].to_vec(), state: Box::new(state()) });
+    let hour = |row: &Row| row.arrived_ms / HOUR_MS;
+    let is_damaged = |result| matches!(result, Err(StoreError::Damaged(_)));
+    let (hidden, damaged) = (all.remove(130), all.remove(10));
+    store.hide_row(hidden.id);
+    assert_eq!(verify(store, 0..hour(&hidden)), Ok(StoreReply::Done));
+    assert!(is_damaged(verify(store, hour(&hidden)..hour(&hidden) + 1)), "a verification counts the rows");
+    store.damage_row(damaged.id);
+    assert!(is_damaged(verify(store, 0..hour(&hidden))));
+    let range = RowRange { since_ms: damaged.arrived_ms, until_ms: damaged.arrived_ms + 1, after: None };
+    assert!(is_damaged(store.run(StoreJob::Read(ReadJob::Page(range)))), "no page has a damaged row");
+
+    let (salvaged, _) = open(store, true);
+    let lost = |row| ArchiveGap::open(hour(row) * HOUR_MS, (hour(row) + 1) * HOUR_MS - 1, GapReason::Damaged);
+    assert_eq!(salvaged, CopyState { gaps: vec![state().gaps[0], lost(&damaged), lost(&hidden)], ..state() });
+    assert_eq!(open(store, false).0, salvaged, "the salvage has stored its gaps");
+    write(store, WriteJob::RemoveDamaged);
+    assert_eq!(*write(store, WriteJob::Merge { checkpoint: true }).usage.hours, digests(&all));
+    assert!(read(store, RowRange::ALL) == sorted(all), "a salvage keeps all intact rows");
+}
+
+/// Readings of three topics, one a minute.
+fn rows(count: i64, payload_bytes: usize) -> Vec<Row> {
+    let row = |id: i64| Row {
+        topic: format!("lab/{}", id % 3).into(),
+        arrived_ms: START_MS + 1 + id * 60_000,
+        id,
+        qos: (id % 3) as u8,
+        retain: id % 2 == 0,
+        properties: (id % 5 == 0).then(|| r#"{"payload_format":1}"#.to_owned()),
+        payload: format!("{id:payload_bytes$}").into(),
+    };
+    (0..count).map(row).collect()
+}
+
+fn state() -> CopyState {
+    let mut state = CopyState {
+        data_set: Some(DATA_SET.to_owned()),
+        synced_ms: NOW_MS,
+        deleted: vec![u64::MAX],
+        imports: vec![7],
+        gaps: vec![ArchiveGap { is_final: true, ..ArchiveGap::open(10, 20, GapReason::QueueFull) }],
+        ..CopyState::default()
+    };
+    state.queue.positions.insert(3, 4);
+    state
+}
+
+fn request(create: bool, is_damaged: bool) -> OpenRequest {
+    let data_set = DATA_SET.to_owned();
+    OpenRequest { data_set, create, is_damaged, now_ms: NOW_MS, budget: BudgetRule::UNLIMITED }
+}
+
+fn open(store: &mut dyn TestedStore, is_damaged: bool) -> (CopyState, StoreUsage) {
+    match store.run(StoreJob::Open(request(true, is_damaged))) {
+        Ok(StoreReply::Opened(state, usage)) => (*state, usage),
+        other => panic!("opening results in {other:?}"),
+    }
+}
+
+fn write(store: &mut dyn TestedStore, job: WriteJob) -> WriteReply {
+    match store.run(StoreJob::Write(job)) {
+        Ok(StoreReply::Written(reply)) => reply,
+        other => panic!("a write results in {other:?}"),
+    }
+}
+
+fn verify(store: &mut dyn TestedStore, hours: std::ops::Range<i64>) -> StoreResult {
+    store.run(StoreJob::Read(ReadJob::Verify(hours)))
+}
+
+fn read(store: &mut dyn TestedStore, mut range: RowRange) -> Vec<Row> {
+    let mut rows = Vec::new();
+    loop {
+        let page = match store.run(StoreJob::Read(ReadJob::Page(range.clone()))) {
+            Ok(StoreReply::Page(page)) => page,
+            other => panic!("a read results in {other:?}"),
+        };
+        rows.extend(page.rows);
+        range.after = page.next;
+        if range.after.is_none() {
+            return rows;
+        }
+    }
+}
+
+fn sorted(mut rows: Vec<Row>) -> Vec<Row> {
+    rows.sort_by(|a, b| (&a.topic, a.arrived_ms, a.id).cmp(&(&b.topic, b.arrived_ms, b.id)));
+    rows
+}
+
+fn digests(rows: &[Row]) -> HourDigests {
+    let mut hours = HourDigests::new();
+    rows.iter().for_each(|row| hours.entry(row.arrived_ms / HOUR_MS).or_default().add(Digest::of(row)));
+    hours
+}

@@ -1,0 +1,97 @@
+//! The readings that a policy deletes, by retention or on request.
+
+use super::policy::{ArchivePolicy, Deletion, RetentionRule};
+use super::retention;
+use super::row::Row;
+use crate::topic::{TopicFilter, TopicName};
+use bytestring::ByteString;
+use std::ops::Range;
+
+/// The start of 2001. An earlier time comes from a clock that was never set, and says nothing about the age.
+pub(crate) const PLAUSIBLE_FROM_MS: i64 = 978_307_200_000;
+
+/// The arrival times that each topic must not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowExclusions {
+    retention: RetentionRules,
+    /// A second retention, whose readings do not expire either.
+    spared: Option<RetentionRules>,
+    deletions: Vec<(TopicFilter, Range<i64>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RetentionRules {
+    rules: Vec<(TopicFilter, RetentionRule)>,
+    now_ms: i64,
+}
+
+impl RowExclusions {
+    /// The retention of `policy`, and its deletions except those whose hashes are `finished`.
+    pub fn new(policy: &ArchivePolicy, finished: &[u64]) -> Self {
+        let deletions = policy
+            .deletions
+            .iter()
+            .filter(|it| !finished.contains(&hash(it)))
+            .filter_map(|it| Some((parse(&it.filter)?, it.since_ms..it.until_ms)));
+        RowExclusions { retention: RetentionRules::new(policy), spared: None, deletions: deletions.collect() }
+    }
+
+    /// Lets a reading expire only if it has also expired under `policy`.
+    pub fn spare(&mut self, policy: &ArchivePolicy) {
+        self.spared = Some(RetentionRules::new(policy));
+    }
+
+    pub(crate) fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
+    }
+
+    /// Returns a test for excluded rows. It is fast for recent rows, and for consecutive rows of one topic.
+    pub(crate) fn matcher(&self) -> impl FnMut(&Row) -> bool {
+        let cutoffs = self.retention.rules.iter().map(|(_, rule)| rule.cutoff_ms(self.retention.now_ms));
+        let end_ms = cutoffs.chain(self.deletions.iter().map(|(_, range)| range.end)).max();
+        let mut last: Option<(ByteString, Vec<Range<i64>>)> = None;
+        move |row| {
+            if end_ms.is_none_or(|end_ms| row.arrived_ms >= end_ms) {
+                return false;
+            }
+            last.take_if(|(topic, _)| *topic != row.topic);
+            let (_, ranges) = last.get_or_insert_with(|| (row.topic.clone(), self.of(&row.topic)));
+            ranges.iter().any(|range| range.contains(&row.arrived_ms))
+        }
+    }
+
+    /// The deleted and the expired arrival times of `topic`.
+    pub fn of(&self, topic: &str) -> Vec<Range<i64>> {
+        let Ok(topic) = TopicName::parse(topic.into()) else { return Vec::new() };
+        let mut expired = self.retention.expired(&topic);
+        if let Some(others) = self.spared.as_ref().map(|spared| spared.expired(&topic)) {
+            let common =
+                |one: &Range<i64>, other: &Range<i64>| one.start.max(other.start)..one.end.min(other.end);
+            expired = expired.iter().flat_map(|one| others.iter().map(|other| common(one, other))).collect();
+        }
+        let deleted = self.deletions.iter().filter(|(filter, _)| filter.matches(&topic));
+        deleted.map(|(_, range)| range.clone()).chain(expired).filter(|range| !range.is_empty()).collect()
+    }
+}
+
+impl RetentionRules {
+    fn new(policy: &ArchivePolicy) -> Self {
+        let rules = policy.retentions().filter_map(|rule| Some((parse(&rule.filter)?, rule)));
+        RetentionRules { rules: rules.collect(), now_ms: policy.retention_ms }
+    }
+
+    fn expired(&self, topic: &TopicName) -> Vec<Range<i64>> {
+        let matching = self.rules.iter().filter(|(filter, _)| filter.matches(topic));
+        let expired = retention::expired(&Vec::from_iter(matching.map(|(_, rule)| rule)), self.now_ms);
+        expired.into_iter().map(|range| range.start.max(PLAUSIBLE_FROM_MS)..range.end).collect()
+    }
+}
+
+fn parse(filter: &str) -> Option<TopicFilter> {
+    TopicFilter::parse(&filter.into()).ok()
+}
+
+/// Identifies a deletion. Files store the result, so it must not change.
+pub(crate) fn hash(Deletion { filter, since_ms, until_ms, requested_ms }: &Deletion) -> u64 {
+    xxhash_rust::xxh64::xxh64(format!("{since_ms} {until_ms} {requested_ms} {filter}").as_bytes(), 0)
+}

@@ -1,0 +1,199 @@
+//! Histories of a single node with an archive of `lab/#`.
+
+use super::{ARCHIVE_RECOVERS, DELETIONS_ARE_EXACT, EXPORT_IS_COMPLETE, GAPS_ARE_NECESSARY};
+use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use broker_core::ids::NodeId;
+use broker_core::internal::archive::{ArchiveFilter, ArchiveGap, ArchivePolicy, Deletion, GapReason};
+use sim::history::{
+    ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, EventKind, RowChange,
+};
+use sim::scenario::{ArchiveCommand, FaultKind, StoreFault};
+
+const NODE: NodeId = NodeId(1);
+
+/// A run in which the node has stored one acknowledged reading.
+struct ArchiveRun {
+    builder: HistoryBuilder,
+    policy: ArchivePolicy,
+    row: ArchivedReading,
+}
+
+impl ArchiveRun {
+    fn new(keep_s: Option<u32>) -> Self {
+        let filter = ArchiveFilter { filter: "lab/#".to_owned(), keep_s, ..ArchiveFilter::default() };
+        let mut run = ArchiveRun {
+            builder: HistoryBuilder::new(),
+            policy: ArchivePolicy {
+                holders: vec![NODE.0],
+                filters: vec![filter],
+                ..ArchivePolicy::default()
+            },
+            row: ArchivedReading { arrived_ms: 0, id: 1, topic: "lab/a".to_owned(), message: None },
+        };
+        run.builder.starts();
+        let command = ArchiveCommand::AddFilter { filter: "lab/#".to_owned(), keep_s };
+        run.builder.fault(FaultKind::Archive { node: NODE, command: command.clone() }, 0);
+        run.applies_policy();
+        run.executes(command, ArchiveAnswer::Done);
+        run.reports(None, &[]);
+        let alice = run.builder.durable("alice");
+        run.row.message = Some(run.builder.says(alice, "lab/a", QOS1));
+        run.row.arrived_ms = run.now_ms();
+        run.stores(RowChange::Recorded);
+        run.builder.wait_ms(5_000);
+        run
+    }
+
+    fn now_ms(&self) -> i64 {
+        let at = self.builder.history.records.last().unwrap().at;
+        (self.builder.scenario.topology.nodes[0].wall_ms + at.as_millis()) as i64
+    }
+
+    fn record(&mut self, event: ArchiveEvent) {
+        self.builder.push(EventKind::Archive(Box::new(event)));
+    }
+
+    fn applies_policy(&mut self) {
+        self.record(ArchiveEvent::Policy(Box::new(self.policy.clone())));
+    }
+
+    fn reports(&mut self, problem: Option<&str>, gaps: &[ArchiveGap]) {
+        let status = ArchiveCopyStatus { problem: problem.map(str::to_owned), gaps: gaps.to_vec() };
+        self.record(ArchiveEvent::Status { node: NODE, status: Some(status) });
+    }
+
+    fn stores(&mut self, change: RowChange) {
+        self.record(ArchiveEvent::Stored { node: NODE, change, readings: vec![self.row.clone()] });
+    }
+
+    fn executes(&mut self, command: ArchiveCommand, answer: ArchiveAnswer) {
+        let (id, wall_ms) = (self.builder.history.records.len() as u32, self.now_ms());
+        self.record(ArchiveEvent::Submitted { id, node: NODE, wall_ms, command, imported: Vec::new() });
+        self.record(ArchiveEvent::Answered { id, result: Ok(answer) });
+    }
+
+    /// Exports `copies` rows of the reading.
+    fn exports(&mut self, copies: i64, gaps: &[ArchiveGap]) {
+        let readings = (1..=copies).map(|id| ArchivedReading { id, ..self.row.clone() }).collect();
+        let output = ArchiveExport {
+            period: 0..i64::MAX,
+            readings,
+            gaps: gaps.to_vec(),
+            is_partial: false,
+            sources: vec![NODE],
+        };
+        self.executes(
+            ArchiveCommand::Export { partial: false, age_max_ms: None },
+            ArchiveAnswer::Exported(output),
+        );
+    }
+
+    fn gap(&self, after_ms: i64) -> ArchiveGap {
+        let from_ms = self.row.arrived_ms + after_ms;
+        ArchiveGap::open(from_ms, from_ms + 10, GapReason::Damaged)
+    }
+
+    fn ends(&mut self) {
+        self.builder.wait_ms(1_000);
+        self.builder.push(EventKind::End { restless: Vec::new() });
+    }
+}
+
+#[test]
+fn an_export_has_an_acknowledged_reading_once_or_a_gap_in_its_place() {
+    for (copies, gap_after_ms, is_wrong) in
+        [(1, None, false), (0, Some(0), false), (0, None, true), (0, Some(100), true), (2, None, true)]
+    {
+        let mut run = ArchiveRun::new(None);
+        let gaps = Vec::from_iter(gap_after_ms.map(|it| run.gap(it)));
+        run.exports(copies, &gaps);
+        assert_eq!(run.builder.reported_message(EXPORT_IS_COMPLETE), run.row.message.filter(|_| is_wrong));
+    }
+}
+
+#[test]
+fn a_hidden_row_may_be_missing_until_the_copy_notices() {
+    let mut run = ArchiveRun::new(None);
+    for (change, is_wrong) in [(RowChange::Hidden, false), (RowChange::Lost, true)] {
+        run.stores(change);
+        run.exports(0, &[]);
+        assert_eq!(run.builder.violates(EXPORT_IS_COMPLETE), is_wrong);
+    }
+}
+
+#[test]
+fn a_deleted_reading_never_returns() {
+    let mut run = ArchiveRun::new(None);
+    let filter = "lab/+".to_owned();
+    let deletion =
+        Deletion { filter: filter.clone(), since_ms: 0, until_ms: run.now_ms() + 1, requested_ms: 0 };
+    run.policy.deletions.push(deletion.clone());
+    run.executes(ArchiveCommand::Delete { filter, age_max_ms: None }, ArchiveAnswer::Deleted(deletion));
+    run.applies_policy();
+    run.stores(RowChange::Purged);
+    run.exports(0, &[]);
+    run.builder.holds(&[EXPORT_IS_COMPLETE, DELETIONS_ARE_EXACT]);
+    run.exports(1, &[]);
+    assert_eq!(run.builder.reported_message(DELETIONS_ARE_EXACT), run.row.message);
+}
+
+#[test]
+fn only_an_expired_reading_is_purged_even_if_the_time_of_retention_runs_ahead() {
+    for (keep_s, is_wrong) in [(Some(1), false), (Some(60), true), (None, true)] {
+        let mut run = ArchiveRun::new(keep_s);
+        run.policy.retention_ms = run.now_ms() + 3_600_000;
+        run.applies_policy();
+        run.stores(RowChange::Purged);
+        assert_eq!(run.builder.violates(DELETIONS_ARE_EXACT), is_wrong, "{keep_s:?}");
+    }
+}
+
+#[test]
+fn a_policy_keeps_an_added_filter() {
+    let mut run = ArchiveRun::new(None);
+    run.policy.filters.clear();
+    run.applies_policy();
+    assert!(run.builder.violates(DELETIONS_ARE_EXACT));
+}
+
+#[test]
+fn a_gap_needs_a_fault_and_a_copy_that_has_it() {
+    for (has_fault, is_in_status) in [(true, true), (true, false), (false, true)] {
+        let mut run = ArchiveRun::new(None);
+        let gaps = [run.gap(0)];
+        if has_fault {
+            run.builder.fault(FaultKind::ArchiveStore { node: NODE, fault: StoreFault::Vanish }, 0);
+        }
+        run.reports(None, &gaps[..usize::from(is_in_status)]);
+        run.builder.push(EventKind::Healed);
+        run.builder.wait_ms(5_000);
+        run.exports(0, &gaps);
+        run.ends();
+        assert_eq!(run.builder.violates(GAPS_ARE_NECESSARY), !(has_fault && is_in_status));
+    }
+}
+
+#[test]
+fn final_exports_agree() {
+    let mut run = ArchiveRun::new(None);
+    run.builder.push(EventKind::Healed);
+    run.exports(1, &[]);
+    run.exports(1, &[]);
+    run.builder.holds(&[GAPS_ARE_NECESSARY]);
+    run.exports(0, &[]);
+    assert_eq!(run.builder.reported_message(GAPS_ARE_NECESSARY), run.row.message);
+}
+
+#[test]
+fn at_the_end_the_copy_is_complete_and_has_answered() {
+    for (problem, has_export) in [(None, true), (None, false), (Some("repairing"), true)] {
+        let mut run = ArchiveRun::new(None);
+        run.builder.push(EventKind::Healed);
+        run.reports(problem, &[]);
+        if has_export {
+            run.exports(1, &[]);
+        }
+        run.ends();
+        assert_eq!(run.builder.violates(ARCHIVE_RECOVERS), problem.is_some() || !has_export);
+    }
+}
