@@ -106,7 +106,9 @@ impl CopyState {
 
     /// Records that a file which no queue feeds, such as a backup, has fetched all rows of `source`.
     pub fn follow(&mut self, source: &ArchiveInventory) {
-        self.gaps.push(ArchiveGap::open(self.synced_ms, LATEST_MS, GapReason::NoCopy));
+        // The source's clock may have been set back.
+        let known_ms = self.synced_ms.min(source.synced_ms);
+        self.gaps.push(ArchiveGap::open(known_ms, LATEST_MS, GapReason::NoCopy));
         self.synced_ms = source.synced_ms;
         // A new import can have any arrival times.
         if source.imports.iter().any(|id| !self.imports.contains(id)) {

@@ -83,6 +83,13 @@ pub enum CopyError {
     QueryFailed(String),
 }
 
+impl CopyError {
+    /// The error for a failed read of the settings.
+    pub(crate) fn of_settings(error: AdminError) -> Self {
+        if error == AdminError::Undecided { CopyError::SettingsTimeout } else { CopyError::Settings(error) }
+    }
+}
+
 /// The readings that an answer may lack, beyond the gaps that it reports. The variant order is part of the peer
 /// protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +172,7 @@ pub enum ArchiveError {
     TooManyDeletions(usize),
     #[error("`quorate archive` does not list this filter")]
     UnknownFilter,
-    #[error("`quorate archive` lists no deletion with exactly this filter and ID")]
+    #[error("`quorate archive` lists no such deletion; give its filter exactly as listed")]
     UnknownDeletion,
     #[error("several deletions have this filter; choose one by the ID that `quorate archive` lists")]
     AmbiguousDeletion,

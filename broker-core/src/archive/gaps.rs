@@ -156,7 +156,11 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
         let was_absent =
             matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed | GapReason::MissedImport);
         let reason = match (own.reason, other.reason) {
+            // A slow clock can date a reading before the start, and a new copy has yet to fetch that reading.
+            (GapReason::Damaged, GapReason::Starting) if !other.is_final => GapReason::Damaged,
             (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
+            // This cause affects all copies.
+            (_, GapReason::WrongClock) => GapReason::WrongClock,
             _ if was_absent && other.is_final => other.reason,
             _ => own.reason,
         };

@@ -8,7 +8,6 @@
 use super::context::{ArchiveContext, CommandResult};
 use super::oneshot::Receiver;
 use super::settings::SettingsCommit;
-use crate::admin::AdminError;
 use crate::architecture::admin::{AdminStep, AdminStepResult};
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
@@ -90,11 +89,10 @@ impl Barrier {
                     self.began = (cx.turn.now, cx.turn.now_ms);
                     BarrierStep::Confirming(SettingsCommit::read(cx))
                 }
-                BarrierStep::Confirming(read) => match ready!(read.poll(cx)) {
-                    Ok(()) => BarrierStep::Subscribing,
-                    Err(AdminError::Undecided) => return Poll::Ready(Err(CopyError::SettingsTimeout)),
-                    Err(error) => return Poll::Ready(Err(CopyError::Settings(error))),
-                },
+                BarrierStep::Confirming(read) => {
+                    ready!(read.poll(cx)).map_err(CopyError::of_settings)?;
+                    BarrierStep::Subscribing
+                }
                 BarrierStep::Subscribing => {
                     if cx.feed.subscribed(policy).is_none() {
                         return Poll::Pending;

@@ -9,6 +9,7 @@ use super::frame::{
 use super::local_copy::PendingJob;
 use super::open_file::OpenFile;
 use super::query_table::QueryTable;
+use super::settings::SettingsCommit;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::counts::ImportResult;
 use crate::archive::error::{CopyError, Incompleteness};
@@ -43,6 +44,7 @@ struct ServedCall {
     id: u64,
     received_at: Instant,
     call: Call,
+    policy_read: Option<SettingsCommit>,
     barrier: Option<Barrier>,
     flush: Option<Flush>,
     job: Option<PendingJob>,
@@ -60,6 +62,7 @@ impl CallServer {
             id,
             received_at: now,
             call,
+            policy_read: None,
             barrier,
             flush,
             job,
@@ -132,6 +135,9 @@ impl ServedCall {
             }
             Call::Import(rows) => {
                 if self.job.is_none() {
+                    // An outdated policy could exclude rows that the current one keeps.
+                    let read = self.policy_read.get_or_insert_with(|| SettingsCommit::read(cx));
+                    ready!(read.poll(cx)).map_err(CopyError::of_settings)?;
                     cx.holder_policy().ok_or(CopyError::NotHolder)?;
                     let file = ready!(cx.copy.poll_open())?;
                     if file.is_over_budget() && !rows.is_empty() {

@@ -14,7 +14,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::internal::archive::{ArchiveGap, GapReason};
 use broker_core::time::Instant;
-use sim::history::{ArchiveCopyStatus, ArchivedReading, HEALTH_SAMPLE_PERIOD};
+use sim::history::{ArchiveCopyStatus, ArchivedReading, HEALTH_SAMPLE_PERIOD, RowChange};
 use sim::scenario::{ArchiveCommand, FaultKind};
 use std::collections::BTreeSet;
 
@@ -175,6 +175,7 @@ fn disagreement<'a>(
                     is_missing && may_be_removed(model, clocks, reading, (0, lacking.answered))
                         => "the reading may be deleted or expired",
                     is_missing && is_hidden(model, key, *lacking) => "a fault hides the row",
+                    is_missing && has_returned_into_gap(model, row, *lacking) => "all copies had lost the reading",
                     is_missing && may_be_in_one_copy(model, row, known, begun)
                         => "its import is unfinished, or its filter was being removed",
                 ) && is_missing
@@ -192,6 +193,25 @@ fn disagreement<'a>(
         }
     }
     None
+}
+
+/// Whether `export` reports a gap for a `row` that no store had for a time. A copy cannot know that another one has
+/// regained it, before their periodic comparison.
+fn has_returned_into_gap<'a>(
+    model: &Model<'a>,
+    row: &'a ArchivedReading,
+    export: FinishedExport<'_, '_>,
+) -> bool {
+    let mut holders = BTreeSet::new();
+    let mut changes = model.archive.rows.get(&key_of(row)).into_iter().flatten();
+    export.output.gaps.iter().any(|gap| (gap.from_ms..=gap.to_ms).contains(&row.arrived_ms))
+        && changes.any(|(_, node, change)| match change {
+            RowChange::Recorded | RowChange::Inserted | RowChange::Returned => {
+                holders.insert(*node);
+                false
+            }
+            _ => holders.remove(node) && holders.is_empty(),
+        })
 }
 
 /// Whether only a periodic comparison, which skips recent hours, would spread `row`. It exists at the record `known`,

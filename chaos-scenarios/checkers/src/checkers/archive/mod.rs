@@ -68,6 +68,7 @@ pub(super) const DELETIONS_ARE_EXACT: Checker = Checker {
 ///   `missed_import` gap, if a node with a fault has run an import.
 /// - Final exports may differ in readings that a deletion or the retention may remove, that a fault hides, that
 ///   belong to an unfinished import, or that a removed filter has recorded although it was not in effect.
+/// - They may also differ within a reported gap, in a reading that all copies had lost before one regained it.
 pub(super) const GAPS_ARE_NECESSARY: Checker = Checker {
     number: 103,
     name: "GapsAreNecessary",

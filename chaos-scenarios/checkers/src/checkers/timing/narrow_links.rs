@@ -135,11 +135,15 @@ fn lost_connection(model: &Model<'_>) -> Option<Violation> {
         let Event::Disconnected { conn, code, why, .. } = event else {
             return None;
         };
-        (*code == ReasonCode::ServerBusy as u8).then(|| {
-            let what =
-                format!("node {node} closed connection {conn}, although it could reach a majority: {why}");
-            Violation { conn: Some(*conn), ..Violation::at(model, index, what) }
-        })
+        // A full disk is another fault: a stopped copy refuses publishes, and their clients must then reconnect.
+        (*code == ReasonCode::ServerBusy as u8 && !model.archive.may_have_stopped(model.at(index))).then(
+            || {
+                let what = format!(
+                    "node {node} closed connection {conn}, although it could reach a majority: {why}"
+                );
+                Violation { conn: Some(*conn), ..Violation::at(model, index, what) }
+            },
+        )
     })
 }
 
