@@ -525,7 +525,7 @@ pub trait Broker {
         true
     }
 
-    /// Asks for a snapshot of the current state, with which the driver replaces damaged files of the log.
+    /// Asks for a snapshot of the current state, with which the driver rewrites or erases the log.
     fn request_snapshot(&mut self) {}
 
     /// The request and completion queues through which the driver reads and writes message segments, the

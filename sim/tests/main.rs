@@ -18,6 +18,7 @@ mod wal_crash;
 mod wal_crash_points;
 mod wal_damage;
 mod wal_disk_full;
+mod wal_erasure;
 mod wal_scrub;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.

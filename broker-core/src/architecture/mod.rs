@@ -23,7 +23,7 @@ mod startup_clock;
 pub mod traffic;
 
 use crate::api::{DiskSpace, Output};
-use crate::base::ids::{NodeId, ShardId, WriteId};
+use crate::base::ids::{LogIndex, NodeId, ShardId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::extension::RoutingOptions;
 use crate::gateway::{ClientIntent, Gateway, LedShardTotals};
@@ -56,6 +56,16 @@ pub trait Architecture {
     /// The cluster metadata, if there is one.
     fn metadata(&self) -> Option<&ClusterMetadata> {
         None
+    }
+
+    /// The commit index of each Raft group in which this node votes. `None` while one of them is unknown.
+    fn commit_indexes(&self) -> Option<Vec<(ShardId, LogIndex)>> {
+        Some(Vec::new())
+    }
+
+    /// Whether this node has applied these [commit indexes](Architecture::commit_indexes).
+    fn has_applied(&self, _commits: &[(ShardId, LogIndex)]) -> bool {
+        true
     }
 
     /// Returns the internals that the simulator checks.

@@ -14,7 +14,7 @@
 //! Records are deleted in whole segments once two later snapshots are stored. The log on disk is
 //! therefore at most two snapshot intervals long, plus the records written during a snapshot, plus
 //! two segments. When the disk is nearly full, snapshots are taken sooner. The driver can also request one,
-//! to replace damaged files.
+//! to replace damaged files or to erase the log.
 
 use super::disk_quota::DiskQuota;
 use crate::base::time::{Duration, Instant};

@@ -47,6 +47,8 @@ pub enum ArchiveOutput {
         /// The length of the queue in this node's replicas.
         messages: u64,
     },
+    /// The log's files may have deleted readings. Call [`Wal::request_erasure`](crate::wal::Wal::request_erasure).
+    EraseLog,
 }
 
 /// The `[archive]` section of a node.
@@ -85,6 +87,8 @@ pub enum ArchiveTimer {
     Subscription,
     /// The wait for a deletion ends.
     Deletion,
+    /// The log is erased after a deletion, or the conditions for that are checked.
+    Erasure,
     /// A call between members times out.
     Call,
     /// A query asks the copies again, or stops waiting.

@@ -21,6 +21,7 @@ mod flush;
 mod frame;
 mod holders;
 mod local_copy;
+mod log_erasure;
 mod maintenance;
 mod oneshot;
 mod open_file;
@@ -57,6 +58,7 @@ use coordinator::Coordinator;
 use feed::Feed;
 use frame::ArchiveFrame;
 use local_copy::LocalCopy;
+use log_erasure::LogErasure;
 use maintenance::Maintenance;
 use oneshot::Sender;
 use queue_limits::QueueLimits;
@@ -91,6 +93,7 @@ struct Tasks {
     coordinator: Coordinator,
     queue_limits: QueueLimits,
     backpressure: Backpressure,
+    log_erasure: LogErasure,
     server: CallServer,
     requests: RequestTable,
 }
@@ -104,6 +107,7 @@ impl Archiver {
             coordinator: Coordinator::new(now),
             queue_limits: QueueLimits::Waiting(now),
             backpressure: Backpressure::default(),
+            log_erasure: LogErasure::default(),
             server: CallServer::default(),
             requests: RequestTable::default(),
         };
@@ -238,6 +242,7 @@ impl Archiver {
             tasks.repair.advance(cx);
             tasks.queue_limits.advance(cx);
             tasks.backpressure.advance(cx);
+            tasks.log_erasure.advance(cx);
         }
         if policy.is_some() || (!options.initial_filters.is_empty() && check_supported(cx.routing).is_ok()) {
             tasks.coordinator.advance(cx);

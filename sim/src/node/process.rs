@@ -24,6 +24,7 @@ use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::admin::{self, Settings, SettingsChange};
+use broker_core::internal::archive::ArchiveOutput;
 use broker_core::internal::backup::BackupRequest;
 use broker_core::internal::bridge::BridgeHandle;
 use broker_core::internal::latency_budget::LoopPacer;
@@ -401,6 +402,9 @@ impl Process {
         if let Some(pacer) = &mut self.pacer {
             self.inbox.iter().for_each(|input| pacer.on_input(now, input));
         }
+        if self.backlog.is_empty() && guarded(|| self.wal.poll_erasure())?.map_err(wal_error)? {
+            self.broker.request_snapshot();
+        }
         guarded(|| {
             self.protection.report(&mut *self.broker, now);
             self.inbox.drain(..).for_each(|input| self.broker.handle(now, input));
@@ -500,7 +504,11 @@ impl Process {
             }
             Output::Archive(output) => {
                 trace_archive_output(cx.context, index, &output);
-                network.push(Output::Archive(output));
+                if matches!(*output, ArchiveOutput::EraseLog) {
+                    self.wal.request_erasure();
+                } else {
+                    network.push(Output::Archive(output));
+                }
             }
             Output::SendClient { .. }
             | Output::CloseClient { .. }

@@ -58,6 +58,7 @@ pub(super) fn trace_archive_output(context: &mut SimContext, index: u64, output:
         ArchiveOutput::Response(number, result) => {
             context.trace("archive response", &[index, *number, result.is_ok().into()], b"");
         }
+        ArchiveOutput::EraseLog => context.trace("archive erase log", &[index], b""),
         ArchiveOutput::QueueDeleted { holder, messages } => {
             context.trace("archive queue deleted", &[index, holder.0.into(), *messages], b"");
         }

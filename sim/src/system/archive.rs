@@ -168,7 +168,7 @@ impl BrokerSystem<'_> {
                     wake_in(world, node, pause, ArchiveWake::Command(id));
                 }
             }
-            ArchiveOutput::QueueDeleted { .. } => {}
+            ArchiveOutput::QueueDeleted { .. } | ArchiveOutput::EraseLog => {}
         }
     }
 

@@ -102,6 +102,46 @@ fn a_deletion_is_counted_and_names_the_other_places_with_their_commands() {
     run("archive delete lab/p07/pulse --yes").assert_error(1, "nothing was deleted");
 }
 
+#[cfg(full_campaign)]
+#[test]
+fn deleted_readings_leave_the_log_of_each_member_once_an_absent_holder_has_returned() {
+    let mut nodes = start(3, "storage.segment_bytes = 1048576\n");
+    // The archive's own files are in a subdirectory. A running node may delete a file after the listing.
+    let files_with_readings = |nodes: &Cluster, node: u8| {
+        let entries = std::fs::read_dir(nodes.path(&node.to_string())).expect("the data directory exists");
+        let paths = entries.map(|entry| entry.expect("the directory is readable").path());
+        Vec::from_iter(paths.filter(|path| {
+            std::fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("private"))
+        }))
+    };
+    let publish_private = |nodes: &Cluster| {
+        let messages = (0..50).map(|_| tests::qos1("lab/p07/pulse", "private"));
+        let mut sensor = Client::when_available(nodes.address(1), &tests::v5("sensor"));
+        sensor.publish_batches(50, messages).expect("the node accepts all readings");
+    };
+    publish(&nodes, 1, 0..7, 1);
+    publish_private(&nodes);
+    await_copies(&nodes, 1, 3, 57);
+    nodes.kill(3);
+    assert!(!files_with_readings(&nodes, 3).is_empty());
+    publish_private(&nodes);
+
+    let deleted = nodes.run("archive delete lab/p07/# --yes --config 1.toml");
+    assert_eq!(rows(&nodes, "lab/p07/#"), 0, "{deleted:?}");
+    // The first erasure does not wait for the queue of node 3, which still has the later readings.
+    eventually(|| [1, 2].iter().all(|node| !nodes.path(&format!("{node}/wal-{:016x}", 1)).exists()));
+
+    nodes.start_nodes(&[3]);
+    tests::poll_within(
+        2 * tests::TIMEOUT,
+        || [1, 2, 3].map(|node| files_with_readings(&nodes, node)).concat(),
+        Vec::is_empty,
+    );
+    nodes.kill_all();
+    nodes.start_all();
+    await_copies(&nodes, 1, 3, 7);
+}
+
 #[test]
 fn undelete_revives_only_the_named_deletion() {
     let nodes = start(1, "");

@@ -11,7 +11,7 @@ use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::NodeInspector;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{NodeId, WriteId};
+use crate::base::ids::{LogIndex, NodeId, ShardId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
 use crate::gateway::{ClientIntent, Gateway, LedShardTotals, LoopTurn};
@@ -208,6 +208,14 @@ impl Architecture for OwnershipNode {
         for shard in self.log.persisted(write) {
             self.replicas.on_persisted(shard);
         }
+    }
+
+    fn commit_indexes(&self) -> Option<Vec<(ShardId, LogIndex)>> {
+        self.catch_up_targets()
+    }
+
+    fn has_applied(&self, commits: &[(ShardId, LogIndex)]) -> bool {
+        self.has_reached_targets(commits)
     }
 
     fn request_snapshot(&mut self) {

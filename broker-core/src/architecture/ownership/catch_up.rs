@@ -42,10 +42,7 @@ impl OwnershipNode {
             self.catch_up = CatchUpProgress::Round { since: now, targets };
         }
         let CatchUpProgress::Round { since, targets } = &self.catch_up else { return };
-        let is_reached = |&(group, target): &(ShardId, LogIndex)| {
-            self.voting_replica(group).is_none_or(|replica| replica.applied() >= target)
-        };
-        if targets.iter().all(is_reached) {
+        if self.has_reached_targets(targets) {
             self.catch_up = match now.saturating_since(*since) <= LAST_ROUND_MAX {
                 true => CatchUpProgress::Done,
                 false => CatchUpProgress::Waiting,
@@ -66,7 +63,7 @@ impl OwnershipNode {
     }
 
     /// The commit index of each group whose quorum can need this node. `None` if a round cannot start yet.
-    fn catch_up_targets(&self) -> Option<Vec<(ShardId, LogIndex)>> {
+    pub(super) fn catch_up_targets(&self) -> Option<Vec<(ShardId, LogIndex)>> {
         let knows_leaders = self.placement.all().all(|shard| self.leaders.leader(shard).is_some());
         let is_member = self.metadata.members().contains_key(&self.node);
         if !knows_leaders || !is_member || self.is_replacing_lost_member() {
@@ -80,6 +77,12 @@ impl OwnershipNode {
                 Some((group, replica.leader_commit().filter(|_| !replica.awaits_append())?))
             })
             .collect()
+    }
+
+    pub(super) fn has_reached_targets(&self, targets: &[(ShardId, LogIndex)]) -> bool {
+        targets
+            .iter()
+            .all(|&(group, target)| self.voting_replica(group).is_none_or(|it| it.applied() >= target))
     }
 
     /// This node's replica of `group`, unless it is a learner or is being removed.

@@ -68,7 +68,7 @@ impl<D: Disk> Wal<D> {
         // The older snapshot is usable only with the segments after it, so those stay.
         if let [older, _] = self.snapshots[..] {
             marker!(WalCompacted);
-            self.space.recycle(&mut self.disk, older)?;
+            self.recycle(older)?;
         }
         self.disk.sync_dir()?;
         self.space.refresh_free_space(&mut self.disk);
@@ -102,6 +102,11 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
+    fn recycle(&mut self, upto: Lsn) -> Result<(), DiskError> {
+        let may_reuse = self.may_reuse_segments();
+        self.space.recycle(&mut self.disk, upto, may_reuse)
+    }
+
     /// The size of the snapshots and segments that a snapshot up to `upto` makes obsolete.
     fn obsoleted_bytes(&mut self, upto: Lsn) -> Result<u64, DiskError> {
         let mut bytes = self.space.covered_bytes(upto);
@@ -130,7 +135,7 @@ impl<D: Disk> Wal<D> {
         for older in self.snapshots.drain(..self.snapshots.len() - 1) {
             if_present(self.disk.remove(&snapshot::name(older)))?;
         }
-        self.space.recycle(&mut self.disk, newest)?;
+        self.recycle(newest)?;
         self.disk.sync_dir()?;
         self.space.refresh_free_space(&mut self.disk);
         Ok(())

@@ -1,6 +1,7 @@
 //! The write-ahead log: appends and syncs records, stores snapshots, and recovers both on startup.
 
 mod compaction;
+mod erasure;
 mod opening;
 mod rewrite;
 mod scrub;
@@ -19,6 +20,7 @@ use super::segment::DATA_START;
 use super::snapshot::{self, SnapshotJob};
 use super::space::SegmentAllocator;
 use crate::base::ids::{Lsn, NodeId};
+use erasure::Erasure;
 
 /// Maximum capacity that the frame buffer keeps between appends.
 const FRAME_BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -70,6 +72,7 @@ pub struct Wal<D> {
     snapshot_job: u64,
     /// Set while the files that hold the records before this one are damaged.
     rewrite_before: Option<Lsn>,
+    erasure: Option<Erasure>,
     failed: Option<DiskError>,
     frames: Vec<u8>,
     report: RecoveryReport,

@@ -29,10 +29,12 @@ impl<D: Disk> Wal<D> {
         })
     }
 
-    /// Gives up all older files if the durable snapshot up to `upto` covers the damage. They are no fallback,
-    /// and are not recycled, because their blocks may be bad. The caller deletes the snapshots.
+    /// Gives up all older files if the durable snapshot up to `upto` covers the damage, or ends an erasure.
+    /// They are no fallback, and are not recycled, because their blocks may be bad or their content must go. The
+    /// caller deletes the snapshots.
     pub(super) fn finish_rewrite(&mut self, upto: Lsn) -> Result<(), DiskError> {
-        if self.rewrite_before.take_if(|first| *first <= upto.next()).is_some() {
+        let covers_damage = self.rewrite_before.take_if(|first| *first <= upto.next()).is_some();
+        if self.finish_erasure(upto) || covers_damage {
             self.snapshots.retain(|kept| *kept == upto);
             while let Some(old) = self.space.pop_covered(upto) {
                 if_present(self.disk.remove(&old.name))?;

@@ -237,9 +237,14 @@ impl SegmentAllocator {
 
     /// Recycles or deletes the sealed segments that hold no record above `upto`. The caller must
     /// sync the directory.
-    pub(super) fn recycle<D: Disk>(&mut self, disk: &mut D, upto: Lsn) -> Result<(), DiskError> {
+    pub(super) fn recycle<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        upto: Lsn,
+        may_reuse: bool,
+    ) -> Result<(), DiskError> {
         while let Some(old) = self.pop_covered(upto) {
-            if old.bytes == self.segment_bytes && self.spares.len() < SPARES_MAX {
+            if may_reuse && old.bytes == self.segment_bytes && self.spares.len() < SPARES_MAX {
                 let name = self.spare_name();
                 if if_present(disk.rename(&old.name, &name))?.is_some() {
                     self.spares.push(SpareFile { name, bytes: old.bytes });
@@ -257,6 +262,25 @@ impl SegmentAllocator {
         self.segments.get(1).filter(|second| second.first <= upto.next())?;
         self.last_refusal = None;
         self.segments.pop_front()
+    }
+
+    /// Whether a short segment and a reserve file fit without the spares' space, which another program could
+    /// take, and leave space for a snapshot.
+    pub(super) fn can_replace_spares(&self) -> bool {
+        let least = self.segment_bytes_min();
+        self.last_refusal.is_none() && self.has_free(least + self.reserve_bytes()) && self.can_afford(least)
+    }
+
+    /// Deletes the files that may be recycled segments. That includes a reserve file of an unusual length,
+    /// which [`SegmentAllocator::adopt`] may have taken from another configuration.
+    pub(super) fn delete_spares<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let usual_bytes = self.reserve_bytes();
+        for spare in self.spares.drain(..).chain(self.reserve.take_if(|it| it.bytes != usual_bytes)) {
+            if_present(disk.remove(&spare.name))?;
+        }
+        disk.sync_dir()?;
+        self.refresh_free_space(disk);
+        Ok(())
     }
 
     /// Stops tracking the spares that another program has deleted.

@@ -129,6 +129,7 @@ impl<S: Stream> Node<S> {
                     _ = sender.send(result);
                 }
             }
+            ArchiveOutput::EraseLog => self.storage.erase_log(),
             ArchiveOutput::QueueDeleted { holder, messages } => tracing::warn!(
                 name: "archive_queue_deleted", target: "storage",
                 node = holder.0, messages,

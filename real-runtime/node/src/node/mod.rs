@@ -370,6 +370,9 @@ impl<S: Stream> Node<S> {
         for upto in completions.snapshots {
             self.broker.handle(now, Input::SnapshotStored { upto });
         }
+        if completions.needs_snapshot {
+            self.broker.request_snapshot();
+        }
         if due {
             self.broker.handle(now, Input::Wake);
         }

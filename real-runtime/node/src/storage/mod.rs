@@ -78,6 +78,10 @@ pub trait Storage {
         false
     }
 
+    /// Removes the content of all earlier writes and snapshots from the disk, in the background. That takes a
+    /// new snapshot: see [`WriteCompletions::needs_snapshot`].
+    fn erase_log(&mut self) {}
+
     /// Sets whether a completed write must wake the task that has called [`Storage::poll`]. On by default.
     fn wake_on_sync(&mut self, wakes: bool) {
         let _ = wakes;
@@ -97,12 +101,14 @@ pub struct WriteCompletions {
     pub persisted: Option<WriteId>,
     /// The stored snapshots, each identified by the last LSN that it covers.
     pub snapshots: Vec<Lsn>,
+    /// Whether [`Storage::erase_log`] waits for a snapshot.
+    pub needs_snapshot: bool,
 }
 
 impl WriteCompletions {
     /// Whether there is nothing to report.
     pub fn is_empty(&self) -> bool {
-        self.persisted.is_none() && self.snapshots.is_empty()
+        self.persisted.is_none() && self.snapshots.is_empty() && !self.needs_snapshot
     }
 }
 

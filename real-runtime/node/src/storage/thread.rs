@@ -80,6 +80,8 @@ struct ThreadState {
     segment_completions: Vec<SegmentCompletion>,
     /// Whether `writes` must be written immediately.
     urgent: bool,
+    /// Whether the log must be erased once `writes` are appended.
+    needs_erasure: bool,
     /// The deadline for syncing the oldest of `writes`.
     due: Option<Instant>,
     /// Total size of the unwritten records: those in `writes`, plus those that the disk thread has
@@ -140,6 +142,7 @@ impl DiskThread {
             segment_requests: Vec::new(),
             segment_completions: Vec::new(),
             urgent: false,
+            needs_erasure: false,
             due: None,
             bytes: 0,
             disk_space: wal.disk_space(),
@@ -224,6 +227,12 @@ impl Storage for DiskQueue {
     fn snapshot(&mut self, snapshot: Snapshot) {
         let mut state = self.shared.lock();
         state.snapshots.push_back(snapshot);
+        self.shared.notify(state);
+    }
+
+    fn erase_log(&mut self) {
+        let mut state = self.shared.lock();
+        (state.needs_erasure, state.urgent) = (true, true);
         self.shared.notify(state);
     }
 
@@ -438,6 +447,9 @@ impl<D: Disk> DiskWriter<'_, D> {
             if must_write && !self.bulk.has_priority() {
                 state.urgent = false;
                 state.due = None;
+                if std::mem::take(&mut state.needs_erasure) {
+                    self.wal.request_erasure();
+                }
                 return DiskTask::Write(std::mem::take(&mut state.writes));
             }
             let maintenance_at = self.maintenance_at.filter(|_| state.due.is_none());
@@ -520,7 +532,18 @@ impl<D: Disk> DiskWriter<'_, D> {
             self.wal.refresh_free_space();
         }
         self.shared.written(last, bytes - self.waiting.bytes(), self.wal.disk_space(), took);
+        self.poll_erasure()?;
         self.schedule_space_check();
+        Ok(())
+    }
+
+    fn poll_erasure(&mut self) -> Result<(), StorageError> {
+        if self.waiting.is_empty() && self.wal.poll_erasure()? {
+            let mut state = self.shared.lock();
+            state.completions.needs_snapshot = true;
+            state.disk_space = self.wal.disk_space();
+            wake(state);
+        }
         Ok(())
     }
 
@@ -560,6 +583,7 @@ impl<D: Disk> DiskWriter<'_, D> {
                 state.completions.snapshots.push(upto);
                 state.disk_space = self.wal.disk_space();
                 wake(state);
+                self.poll_erasure()?;
             }
             Err(error) if error.is_refusal() => self.abandon_snapshot(upto),
             Err(error) => return Err(error.into()),
