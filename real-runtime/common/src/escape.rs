@@ -14,6 +14,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 
 /// Escapes the same characters as [`plain`] in the compact JSON text `json`, using JSON escapes
 /// such as `\u009b`. The result parses to the same value.
+#[inline] // An export calls this for every cell, and this crate is optimized for size.
 pub fn escape_json(json: &str) -> Cow<'_, str> {
     escape(json, |escaped, character| {
         escaped.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
@@ -33,7 +34,9 @@ pub fn shell_word(text: &str) -> String {
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {
-    if text.chars().all(is_printable) {
+    // A fold never stops early, which lets the compiler vectorize it.
+    let is_printable_ascii = text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    if is_printable_ascii || text.chars().all(is_printable) {
         return Cow::Borrowed(text);
     }
     let (mut escaped, mut marks_left) = (String::new(), 0);

@@ -27,6 +27,7 @@ pub(super) struct ValueConversion {
 
 impl ValueConversion {
     /// `column` is the name of a field if `is_field`, and otherwise `payload`.
+    #[inline]
     pub(super) fn of(cell: &Cell<'_>, column: &str, is_field: bool, layout: &TableLayout) -> Self {
         match cell {
             Cell::Number(number) if layout.is_for_spreadsheet() && is_long_integer(number) => {
@@ -81,7 +82,11 @@ impl ValueConversion {
     }
 
     fn of_date(text: &str, layout: &TableLayout) -> Self {
-        let date = time::parse_local(text, &layout.zone).map(time::format_local);
+        let date = time::parse_local(text, &layout.zone).map(|local| {
+            let mut date = String::new();
+            time::write_local(local, &mut date);
+            date.into()
+        });
         let is_year = |digits: &str| digits.len() == 4 && digits.starts_with("20");
         // A year alone is no evidence, because versions such as 2027.1.0 have one too.
         let resembles_date = text.contains([':', '/'])

@@ -3,13 +3,18 @@
 //! Some payloads are large tables, and some use data such as timestamps as their keys. If there are too many
 //! fields, those lose their columns first, so that ordinary sensors keep theirs.
 
+use super::cell::scan_json;
 use super::fields::{FieldColumns, walk};
+use super::payload::{self, DecodedPayload};
 use super::senml;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits on the number of discovered fields, and on the total length of their names.
 pub(super) const FIELDS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 1 << 20;
+/// Limits on the number of remembered shapes, and on the length of each.
+const SHAPES_MAX: usize = 64;
+const SHAPE_BYTES_MAX: usize = 16 << 10;
 
 /// The priority of a message's fields. The highest rank is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +35,10 @@ pub(super) struct ColumnDiscovery {
     additions: Vec<usize>,
     sequence: u64,
     is_complete: bool,
+    /// The keys and the nesting of the current payload. Payloads with the same shape have the same fields.
+    shape: Vec<u8>,
+    /// Recent shapes, each with the `additions` of its topic after it was ranked.
+    ranked_shapes: BTreeMap<Vec<u8>, usize>,
 }
 
 impl ColumnDiscovery {
@@ -42,14 +51,50 @@ impl ColumnDiscovery {
             additions: vec![0; topics],
             sequence: 0,
             is_complete: true,
+            shape: Vec::new(),
+            ranked_shapes: BTreeMap::new(),
         }
     }
 
-    pub(super) fn add(&mut self, topic_index: usize, json: &str) {
+    pub(super) fn add(&mut self, topic_index: usize, payload: &DecodedPayload<'_>) {
+        // Reading the shape validates the text, so an ordinary payload is parsed only once.
+        if let Some(json) = payload.readable().filter(|text| self.read_shape(text)) {
+            self.add_json(topic_index, json);
+        } else if let Some(json) = payload::json(&payload.cell()).filter(|json| self.read_shape(json)) {
+            self.add_json(topic_index, &json);
+        }
+    }
+
+    /// Sets `shape`, and returns whether `text` is a JSON object or array on one line.
+    fn read_shape(&mut self, text: &str) -> bool {
+        let bytes = text.as_bytes();
+        self.shape.clear();
+        text.starts_with(['{', '['])
+            && scan_json(text, |depth, key, value| {
+                let container =
+                    if matches!(bytes[value.start], b'{' | b'[') { bytes[value.start] } else { 0 };
+                self.shape.extend_from_slice(&[depth.to_le_bytes()[0], container]);
+                self.shape.extend_from_slice(&bytes[key]);
+            })
+    }
+
+    fn add_json(&mut self, topic_index: usize, json: &str) {
+        // The same fields at the same or a higher cost get a higher rank, which changes nothing.
+        if self.ranked_shapes.get(&self.shape).is_some_and(|ranked| *ranked <= self.additions[topic_index]) {
+            return;
+        }
         // The elements are ranked separately, so that a long array does not displace the fields beside it.
         self.add_names(topic_index, field_names(json, false));
         if self.has_elements && json.contains('[') {
             self.add_names(topic_index, field_names(json, true));
+        }
+        // An array may be a SenML pack, whose names are values.
+        let may_be_pack = self.has_elements && json.starts_with('[') && json.contains('{');
+        if !may_be_pack && self.shape.len() <= SHAPE_BYTES_MAX {
+            if self.ranked_shapes.len() == SHAPES_MAX {
+                self.ranked_shapes.clear();
+            }
+            self.ranked_shapes.insert(self.shape.clone(), self.additions[topic_index]);
         }
     }
 

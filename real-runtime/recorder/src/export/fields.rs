@@ -3,13 +3,13 @@
 //! A field's name is its path, joined with dots. A key may contain dots itself, as in `pm2.5`. If two paths
 //! in a payload have the same name, the one with the longer first key wins. Of two equal keys, the last wins.
 
-use super::cell::Cell;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
-use std::borrow::Cow;
+use super::cell::{Cell, scan_json, unquote};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Bound;
+
+/// Initial capacities, which suffice for most objects and field names.
+const MEMBERS_TYPICAL: usize = 16;
+const NAME_BYTES_TYPICAL: usize = 64;
 
 /// The JSON fields that become columns.
 #[derive(Clone, Debug)]
@@ -63,11 +63,13 @@ impl FieldColumns {
 
     /// Looks up the columns in each JSON form of a payload.
     pub(super) fn extract<'a>(&mut self, forms: impl Iterator<Item = &'a str>) -> ExtractedFields<'a> {
-        let mut cells = vec![Cell::Missing; self.names.len()];
-        let mut conflict = None;
+        let mut cells = Vec::from_iter(self.names.iter().map(|_| Cell::Missing));
+        let (mut conflict, mut next) = (None, 0);
         for json in forms.filter(|_| !self.names.is_empty()) {
             walk(json, &mut |name, value| {
-                let position = self.positions.get(name).copied();
+                // The walk and the discovered columns are both sorted, so the next column usually matches.
+                let is_next = self.names.get(next).is_some_and(|next| next == name);
+                let position = if is_next { Some(next) } else { self.positions.get(name).copied() };
                 let descends = value.json.starts_with(['{', '[']) && has_name_below(&self.positions, name);
                 let mut has_conflict = value.has_conflict && (descends || position.is_some());
                 if let Some(position) = position {
@@ -75,6 +77,7 @@ impl FieldColumns {
                     has_conflict |= cells[position] != Cell::Missing && cells[position] != cell;
                     cells[position] = cell;
                     self.is_found[position] = true;
+                    next = position + 1;
                 }
                 if has_conflict {
                     conflict.get_or_insert_with(|| name.to_owned());
@@ -87,9 +90,9 @@ impl FieldColumns {
 }
 
 fn has_name_below(names: &BTreeMap<String, usize>, parent: &str) -> bool {
-    let prefix = format!("{parent}.");
-    let mut later = names.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
-    later.next().is_some_and(|(name, _)| name.starts_with(&prefix))
+    let later = names.range::<str, _>((Bound::Excluded(parent), Bound::Unbounded));
+    let mut suffixes = later.map_while(|(name, _)| name.strip_prefix(parent));
+    suffixes.find(|suffix| *suffix >= ".").is_some_and(|suffix| suffix.starts_with('.'))
 }
 
 /// A value within an object or an array.
@@ -100,12 +103,13 @@ pub(super) struct JsonChild<'a> {
     has_conflict: bool,
 }
 
-/// Calls `visit` with the name and value of each child of `json`, and descends where it returns true.
-pub(super) fn walk<'a>(json: &'a str, visit: &mut dyn FnMut(&str, JsonChild<'a>) -> bool) {
-    walk_below(json, &mut String::new(), visit);
+/// Calls `visit` with the name and value of each child of `json`, and descends where it returns true. An
+/// object's members are visited in the order of their keys.
+pub(super) fn walk<'a>(json: &'a str, visit: &mut impl FnMut(&str, JsonChild<'a>) -> bool) {
+    walk_below(json, &mut String::with_capacity(NAME_BYTES_TYPICAL), visit);
 }
 
-fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut dyn FnMut(&str, JsonChild<'a>) -> bool) {
+fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut impl FnMut(&str, JsonChild<'a>) -> bool) {
     let prefix_len = path.len();
     let mut visit_child = |key: &str, child: JsonChild<'a>| {
         path.truncate(prefix_len);
@@ -115,40 +119,23 @@ fn walk_below<'a>(json: &'a str, path: &mut String, visit: &mut dyn FnMut(&str, 
             walk_below(child.json, path, visit);
         }
     };
-    if let Ok(JsonObject(members)) = serde_json::from_str(json) {
-        members.into_iter().for_each(|(key, child)| visit_child(&key, child));
-    } else if let Ok(array) = serde_json::from_str::<Vec<&RawValue>>(json) {
-        for (index, value) in array.into_iter().enumerate() {
-            visit_child(&index.to_string(), JsonChild { json: value.get(), has_conflict: false });
+    let mut members = Vec::with_capacity(MEMBERS_TYPICAL);
+    let mut index = 0_usize;
+    scan_json(json, |depth, key, value| {
+        if depth == 1 && key.is_empty() {
+            visit_child(&index.to_string(), JsonChild { json: &json[value], has_conflict: false });
+            index += 1;
+        } else if depth == 1 {
+            members.push((unquote(&json[key]), &json[value]));
         }
-    }
-}
-
-/// The members of a JSON object. Unlike a plain map, this notices repeated keys.
-#[derive(Default)]
-struct JsonObject<'a>(BTreeMap<Cow<'a, str>, JsonChild<'a>>);
-
-impl<'a> Deserialize<'a> for JsonObject<'a> {
-    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(JsonObject::default())
-    }
-}
-
-impl<'a> Visitor<'a> for JsonObject<'a> {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            // A key with an unpaired surrogate keeps its escapes, like such a value.
-            let key = serde_json::from_str(key.get()).map_or(Cow::Borrowed(key.get()), Cow::Owned);
-            let child = self.0.entry(key).or_insert(JsonChild { json: value.get(), has_conflict: false });
-            child.has_conflict |= child.json != value.get();
-            child.json = value.get();
-        }
-        Ok(self)
+    });
+    // Keys tend to differ early, so comparing their bytes is faster than a call of `memcmp`.
+    members.sort_by(|(left, _), (right, _)| left.bytes().cmp(right.bytes()));
+    for repeats in members.chunk_by(|(left, _), (right, _)| left == right) {
+        let ((key, last), earlier) = repeats.split_last().expect("a chunk is not empty");
+        visit_child(
+            key,
+            JsonChild { json: last, has_conflict: earlier.iter().any(|(_, json)| json != last) },
+        );
     }
 }

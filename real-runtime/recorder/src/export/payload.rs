@@ -11,7 +11,7 @@
 //!
 //! A payload is binary if it is not UTF-8, or has a control character other than a tab or a line break.
 
-use super::cell::{Cell, is_control};
+use super::cell::{Cell, has_control};
 use super::error::ExportError;
 use super::lenient_json;
 use super::reader::DbReader;
@@ -29,7 +29,12 @@ pub(super) struct DecodedPayload<'a> {
 
 impl DecodedPayload<'_> {
     pub(super) fn cell(&self) -> Cell<'_> {
-        self.repaired.as_deref().or(self.text).map_or(Cell::Missing, Cell::from_payload)
+        self.readable().map_or(Cell::Missing, Cell::from_payload)
+    }
+
+    /// The repaired text, or else the exact text.
+    pub(super) fn readable(&self) -> Option<&str> {
+        self.repaired.as_deref().or(self.text)
     }
 }
 
@@ -65,10 +70,10 @@ impl<'a> PayloadDecoder<'a> {
     }
 
     pub(super) fn decode<'m>(&mut self, message: &'m Message<'_>) -> Result<DecodedPayload<'m>, ExportError> {
-        let text = as_text(&message.payload);
+        let text = as_text(message.payload);
         let repaired = match text {
             Some(text) => text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned),
-            None => match (repair_json(&message.payload), as_text(without_padding(&message.payload))) {
+            None => match (repair_json(message.payload), as_text(without_padding(message.payload))) {
                 (None, Some(string)) if self.has_c_strings(message.topic_index)? => {
                     Some(string.trim_start_matches(BYTE_ORDER_MARK).to_owned())
                 }
@@ -85,7 +90,7 @@ impl<'a> PayloadDecoder<'a> {
         }
         let mut balance = 0;
         self.selection.scan_topics(self.reader, topic_index..topic_index + 1, &mut |message| {
-            balance += c_string_evidence(&message.payload);
+            balance += c_string_evidence(message.payload);
             Ok(())
         })?;
         Ok(*self.has_c_strings[topic_index].insert(balance > 0))
@@ -106,7 +111,7 @@ fn c_string_evidence(payload: &[u8]) -> i64 {
 
 /// The text of `payload`, or `None` if it is binary.
 pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
-    std::str::from_utf8(payload).ok().filter(|text| !text.contains(is_control))
+    std::str::from_utf8(payload).ok().filter(|text| !has_control(text))
 }
 
 pub(super) fn without_padding(mut bytes: &[u8]) -> &[u8] {
@@ -124,7 +129,7 @@ pub(super) fn repair_json(payload: &[u8]) -> Option<String> {
         text.push_str(chunk.valid());
         text.extend(chunk.invalid().iter().copied().map(char::from));
     }
-    let has_key = !text.contains(is_control)
+    let has_key = !has_control(&text)
         && json(&Cell::from_payload(&text)).is_some_and(|json| json.contains('{') && json.contains(':'));
     has_key.then_some(text)
 }

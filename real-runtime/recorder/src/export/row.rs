@@ -4,11 +4,11 @@ use super::cell::Cell;
 use super::conversion::ValueConversion;
 use super::error::ExportError;
 use super::fields::{ExtractedFields, FieldColumns, FieldSelection};
-use super::findings::{CELL_LEN_MAX, ExportWarning, ExportWarnings, SHEET_ROWS_MAX};
+use super::findings::{ExportWarning, ExportWarnings, SHEET_ROWS_MAX};
 use super::payload::{self, DecodedPayload};
 use super::scan::Message;
 use super::table::{TableFormat, TableLayout, TableWriter};
-use super::{discovery, senml, time};
+use super::{discovery, senml, spreadsheet, time};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use std::borrow::Cow;
@@ -22,6 +22,10 @@ pub(super) struct RowBuilder<'a> {
     pub(super) findings: ExportWarnings,
     /// The rows so far, including the header.
     pub(super) rows: u64,
+    /// A buffer for the text of the column `time`.
+    time: String,
+    /// For each topic that has had a row, whether its name needs no protection from spreadsheets.
+    is_safe_topic: Vec<Option<bool>>,
 }
 
 impl<'a> RowBuilder<'a> {
@@ -33,7 +37,16 @@ impl<'a> RowBuilder<'a> {
         topics: usize,
     ) -> Self {
         let findings = ExportWarnings::new(topics, columns.names().len());
-        RowBuilder { layout, fields, columns, has_omitted_fields, findings, rows: 1 }
+        RowBuilder {
+            layout,
+            fields,
+            columns,
+            has_omitted_fields,
+            findings,
+            rows: 1,
+            time: String::new(),
+            is_safe_topic: vec![None; topics],
+        }
     }
 
     pub(super) fn write(
@@ -65,50 +78,59 @@ impl<'a> RowBuilder<'a> {
             && !has_fields
             && matches!(&cell, Cell::Text(text) if payload::resembles_json(text.as_bytes()))
         {
-            self.findings.add(ExportWarning::JsonAsString, message, &message.payload);
+            self.findings.add(ExportWarning::JsonAsString, message, message.payload);
         }
 
-        let mut row = vec![self.time(message)?, Cell::Text(message.topic.into())];
-        row.extend(cells.into_iter().enumerate().map(|(index, cell)| self.value(message, Some(index), cell)));
-        row.extend(self.payload_cells(message, payload, cell.clone()));
+        self.write_time(message, table)?;
+        let topic = message.topic;
+        let is_safe = *self.is_safe_topic[message.topic_index]
+            .get_or_insert_with(|| spreadsheet::protect_text(topic) == topic);
+        self.push(message, &if is_safe { Cell::SafeText(topic) } else { Cell::Text(topic.into()) }, table);
+        for (index, cell) in cells.iter().enumerate() {
+            let converted = self.convert(message, Some(index), cell);
+            self.push(message, converted.as_ref().unwrap_or(cell), table);
+        }
+        self.write_payload(message, payload, &cell, table);
         if self.layout.has_properties {
-            row.extend([
-                Cell::Number(message.qos.to_string().into()),
-                Cell::Json(message.retain.to_string().into()),
-                message.properties.as_deref().map_or(Cell::Missing, Cell::from_payload),
-            ]);
+            self.push(message, &Cell::Number(message.qos.to_string().into()), table);
+            self.push(message, &Cell::Json(if message.retain { "true" } else { "false" }.into()), table);
+            self.push(message, &message.properties.map_or(Cell::Missing, Cell::from_payload), table);
         }
         self.rows += 1;
         if self.layout.is_for_spreadsheet() && self.rows > SHEET_ROWS_MAX {
-            self.findings.add(ExportWarning::ExcessRow, message, &message.payload);
+            self.findings.add(ExportWarning::ExcessRow, message, message.payload);
         }
-        let mut check_length = |text: &str| {
-            if self.layout.is_for_spreadsheet()
-                && text.len() > CELL_LEN_MAX
-                && text.encode_utf16().count() > CELL_LEN_MAX
-            {
-                self.findings.add(ExportWarning::LongCell, message, text.as_bytes());
-            }
-        };
-        table.write_row(&row, &mut check_length).map_err(ExportError::Write)
+        table.end_row().map_err(ExportError::Write)
     }
 
-    fn time(&mut self, message: &Message<'_>) -> Result<Cell<'static>, ExportError> {
+    fn push(&mut self, message: &Message<'_>, cell: &Cell<'_>, table: &mut TableWriter<'_>) {
+        if let Some(too_long) = table.push(cell) {
+            self.findings.add(ExportWarning::LongCell, message, too_long.as_bytes());
+        }
+    }
+
+    fn write_time(&mut self, message: &Message<'_>, table: &mut TableWriter<'_>) -> Result<(), ExportError> {
         let (ms, zone) = (message.arrived_ms, &self.layout.zone);
+        self.time.clear();
         if !self.layout.is_for_excel() {
-            return Ok(Cell::Text(time::format(ms, zone).ok_or(ExportError::InvalidTime(ms))?.into()));
+            time::write(ms, zone, &mut self.time).ok_or(ExportError::InvalidTime(ms))?;
+            // The sign of a negative year would start a formula.
+            let time = self.time.as_str();
+            table.push(&if time.starts_with('-') { Cell::Text(time.into()) } else { Cell::SafeText(time) });
+            return Ok(());
         }
         let local = time::to_local(ms, zone).ok_or(ExportError::InvalidTime(ms))?;
-        let date = time::format_local(local);
+        time::write_local(local, &mut self.time);
         if zone.to_ambiguous_timestamp(local).is_ambiguous() {
-            self.findings.add(ExportWarning::RepeatedTime, message, date.as_bytes());
+            self.findings.add(ExportWarning::RepeatedTime, message, self.time.as_bytes());
         }
-        Ok(Cell::Date(date))
+        table.push(&Cell::Date(self.time.as_str().into()));
+        Ok(())
     }
 
     fn read_json<'c>(&mut self, message: &Message<'_>, cell: &'c Cell<'_>) -> Option<Cow<'c, str>> {
         let json = payload::json(cell);
-        let bytes = cell.text().map_or(&*message.payload, str::as_bytes);
+        let bytes = cell.text().map_or(message.payload, str::as_bytes);
         if matches!(json, Some(Cow::Owned(_))) {
             self.findings.add(ExportWarning::LenientJson, message, bytes);
         }
@@ -150,14 +172,14 @@ impl<'a> RowBuilder<'a> {
         }
     }
 
-    /// The cells of the columns `payload` and `payload_base64`.
-    fn payload_cells<'c>(
+    /// Writes the columns `payload` and `payload_base64`.
+    fn write_payload(
         &mut self,
         message: &Message<'_>,
-        payload: &'c DecodedPayload<'_>,
-        cell: Cell<'c>,
-    ) -> [Cell<'c>; 2] {
-        let encoded = || Cell::Text(STANDARD.encode(&message.payload).into());
+        payload: &DecodedPayload<'_>,
+        cell: &Cell<'_>,
+        table: &mut TableWriter<'_>,
+    ) {
         let is_repaired = payload.repaired.is_some();
         let finding = match payload.text {
             None if !is_repaired => Some(ExportWarning::Binary),
@@ -167,26 +189,35 @@ impl<'a> RowBuilder<'a> {
             text => text.is_some_and(|text| cell.may_misrepresent(text)).then_some(ExportWarning::Normalized),
         };
         if let Some(finding) = finding {
-            self.findings.add(finding, message, &message.payload);
+            self.findings.add(finding, message, message.payload);
         }
-        if cell == Cell::Missing {
+        if *cell == Cell::Missing {
             // In a topic of binary readings, the few that resemble numbers are misread.
-            self.findings.numeric_payloads[message.topic_index].add(false, message, &message.payload);
+            self.findings.numeric_payloads[message.topic_index].add(false, message, message.payload);
         }
-        let cell = self.value(message, None, cell);
-        let cell = match payload.text {
-            _ if !self.layout.is_raw => cell,
-            text => text.map_or(Cell::Missing, |text| Cell::Text(text.into())),
-        };
-        let is_inexact = !self.layout.is_raw && payload.text.is_some_and(|text| cell.may_misrepresent(text));
-        [cell, if finding.is_some() || is_inexact { encoded() } else { Cell::Missing }]
+        let converted = self.convert(message, None, cell);
+        let exact = payload.text.map_or(Cell::Missing, |text| Cell::Text(text.into()));
+        let cell = if self.layout.is_raw { &exact } else { converted.as_ref().unwrap_or(cell) };
+        self.push(message, cell, table);
+        let needs_bytes = finding.is_some()
+            || converted.is_some() && payload.text.is_some_and(|text| cell.may_misrepresent(text));
+        let bytes =
+            if needs_bytes { Cell::Text(STANDARD.encode(message.payload).into()) } else { Cell::Missing };
+        self.push(message, &bytes, table);
     }
 
     /// Converts the value of the field with the index `field`, or else the payload, as far as the layout asks.
-    fn value<'c>(&mut self, message: &Message<'_>, field: Option<usize>, cell: Cell<'c>) -> Cell<'c> {
-        let Some(text) = cell.text().filter(|text| !text.is_empty() || field.is_some()) else { return cell };
+    /// Returns `None` if the value stays unchanged.
+    #[inline]
+    fn convert(
+        &mut self,
+        message: &Message<'_>,
+        field: Option<usize>,
+        cell: &Cell<'_>,
+    ) -> Option<Cell<'static>> {
+        let text = cell.text().filter(|text| !text.is_empty() || field.is_some())?;
         let column = field.map_or("payload", |index| &self.columns.names()[index]);
-        let conversion = ValueConversion::of(&cell, column, field.is_some(), self.layout);
+        let conversion = ValueConversion::of(cell, column, field.is_some(), self.layout);
         if let Some(finding) = conversion.finding {
             self.findings.add_cell(finding, message, column, text);
         }
@@ -197,6 +228,6 @@ impl<'a> RowBuilder<'a> {
             };
             series.add(is_number, message, text.as_bytes());
         }
-        conversion.replacement.unwrap_or(cell)
+        conversion.replacement
     }
 }

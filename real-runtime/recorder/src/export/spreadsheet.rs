@@ -7,7 +7,7 @@
 //! comma, semicolon, tab or line break within a cell also gets one, in case the file is opened with the wrong
 //! separator.
 
-use super::cell::{is_control, is_non_finite};
+use super::cell::{any_byte, has_control, is_non_finite, may_start_control};
 use quorate_common::escape::plain;
 use std::borrow::Cow;
 
@@ -43,8 +43,13 @@ pub(super) fn protect_text(text: &str) -> Cow<'_, str> {
 
 /// Escapes control characters, and disables the formulas that would appear if the cell were split.
 pub(super) fn protect_interior(text: &str) -> Cow<'_, str> {
-    let text = if text.contains(is_control) { plain(text) } else { text.into() };
-    if !text.contains(['=', '＝', '(', '|']) {
+    // In UTF-8, the full-width forms start with `ef`.
+    let may_start_formula = |byte| (byte == b'=') | (byte == 0xef) | (byte == b'(') | (byte == b'|');
+    if !any_byte(text, |byte| may_start_control(byte) | may_start_formula(byte)) {
+        return text.into();
+    }
+    let text = if has_control(text) { plain(text) } else { text.into() };
+    if !any_byte(&text, may_start_formula) {
         return text;
     }
     let mut protected = String::with_capacity(text.len());
@@ -62,11 +67,14 @@ pub(super) fn protect_interior(text: &str) -> Cow<'_, str> {
 /// Whether `text` has digits, and no words except those of numbers and dates: `007`, `3/4`, `1e5`, `SEPT2`.
 pub(super) fn resembles_number_or_date(text: &str) -> bool {
     let is_month = |word: &str| {
-        let mut prefixes = MONTHS.iter().filter_map(|month| month.get(..word.len()));
-        word.len() >= 3 && prefixes.any(|prefix| prefix.eq_ignore_ascii_case(word))
+        let is_prefix = |month: &&str| {
+            word.len() <= month.len()
+                && word.bytes().zip(month.bytes()).all(|(own, lower)| own.to_ascii_lowercase() == lower)
+        };
+        word.len() >= 3 && MONTHS.iter().any(is_prefix)
     };
     let is_suffix = |word: &str| {
-        !text.starts_with(word) && ["e", "am", "pm"].iter().any(|suffix| suffix.eq_ignore_ascii_case(word))
+        ["e", "am", "pm"].iter().any(|suffix| suffix.eq_ignore_ascii_case(word)) && !text.starts_with(word)
     };
     let mut words = text.split(|character: char| !character.is_alphabetic());
     words.all(|word| word.is_empty() || is_month(word) || is_suffix(word)) && text.contains(char::is_numeric)

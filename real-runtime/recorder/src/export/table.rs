@@ -1,7 +1,8 @@
 //! Lays out the columns, and encodes rows as CSV or JSON.
 
-use super::cell::{self, Cell, quote};
+use super::cell::{self, Cell, any_byte, quote};
 use super::error::ExportError;
+use super::findings::CELL_LEN_MAX;
 use super::spreadsheet;
 use jiff::tz::TimeZone;
 use quorate_common::escape::{escape_json, plain};
@@ -57,15 +58,17 @@ impl TableLayout {
     }
 }
 
+/// Writes a table. Each row is one call of `push` for each column, and then `end_row`.
 pub(super) struct TableWriter<'a> {
     layout: &'a TableLayout,
-    encoder: RowEncoder<'a>,
+    output: BufWriter<&'a mut dyn Write>,
     is_terminal: bool,
-}
-
-enum RowEncoder<'a> {
-    Csv { writer: Box<csv::Writer<&'a mut dyn Write>>, has_decimal_comma: bool },
-    Json { writer: BufWriter<&'a mut dyn Write>, quoted_names: Vec<String>, has_rows: bool },
+    /// For JSON, the text before the value of each column.
+    keys: Vec<String>,
+    /// The unfinished row, and its number of cells.
+    row: Vec<u8>,
+    cells: usize,
+    has_rows: bool,
 }
 
 impl<'a> TableWriter<'a> {
@@ -76,67 +79,67 @@ impl<'a> TableWriter<'a> {
         fields: &[String],
         is_terminal: bool,
     ) -> Result<Self, ExportError> {
-        let names = column_names(fields, layout.has_properties);
-        let TableFormat::Csv { is_for_excel, has_semicolons } = layout.format else {
-            let writer = BufWriter::with_capacity(BUFFER_BYTES, output);
-            let quoted_names = names.iter().map(|name| quote(name)).collect();
-            let encoder = RowEncoder::Json { writer, quoted_names, has_rows: false };
-            return Ok(TableWriter { layout, encoder, is_terminal });
-        };
-        if is_for_excel {
+        if layout.is_for_excel() {
             output.write_all("\u{feff}".as_bytes()).map_err(ExportError::Write)?;
         }
-        let writer = csv::WriterBuilder::new()
-            .delimiter(if has_semicolons { b';' } else { b',' })
-            // This quotes cells with a semicolon, for spreadsheets that split at both separators.
-            .comment(Some(b';'))
-            .buffer_capacity(BUFFER_BYTES)
-            .from_writer(output);
-        let encoder = RowEncoder::Csv { writer: Box::new(writer), has_decimal_comma: has_semicolons };
-        let mut table = TableWriter { layout, encoder, is_terminal };
-        let header: Vec<_> = names.into_iter().map(|name| Cell::Text(name.into())).collect();
-        table.write_row(&header, &mut |_| {}).map_err(ExportError::Write)?;
+        let names = column_names(fields, layout.has_properties);
+        let keys = names.iter().map(|name| format!("{}:", escape_json(&quote(name)))).collect();
+        let output = BufWriter::with_capacity(BUFFER_BYTES, output);
+        let mut table =
+            TableWriter { layout, output, is_terminal, keys, row: Vec::new(), cells: 0, has_rows: false };
+        if matches!(layout.format, TableFormat::Csv { .. }) {
+            for name in names {
+                table.push(&Cell::Text(name.into()));
+            }
+            table.end_row().map_err(ExportError::Write)?;
+        }
         Ok(table)
     }
 
-    pub(super) fn finish(self) -> Result<(), ExportError> {
-        let result = match self.encoder {
-            RowEncoder::Csv { mut writer, .. } => writer.flush(),
-            RowEncoder::Json { mut writer, has_rows, .. } if self.layout.format == TableFormat::JsonArray => {
-                let end = if has_rows { b"\n]\n" } else { b"[]\n" };
-                writer.write_all(end).and_then(|()| writer.flush())
-            }
-            RowEncoder::Json { mut writer, .. } => writer.flush(),
+    pub(super) fn finish(mut self) -> Result<(), ExportError> {
+        let end = match self.layout.format {
+            TableFormat::JsonArray if self.has_rows => "\n]\n",
+            TableFormat::JsonArray => "[]\n",
+            TableFormat::JsonLines | TableFormat::Csv { .. } => "",
         };
-        result.map_err(ExportError::Write)
+        self.output.write_all(end.as_bytes()).and_then(|()| self.output.flush()).map_err(ExportError::Write)
     }
 
-    /// Calls `inspect` with the final text of each CSV cell.
-    pub(super) fn write_row(&mut self, row: &[Cell<'_>], inspect: &mut dyn FnMut(&str)) -> io::Result<()> {
-        match &mut self.encoder {
-            RowEncoder::Csv { writer, has_decimal_comma } => {
-                for cell in row {
-                    let text = csv_text(cell, self.layout.is_raw, *has_decimal_comma);
-                    let text = if self.is_terminal { plain(&text) } else { Cow::Borrowed(&*text) };
-                    inspect(&text);
-                    writer.write_field(text.as_bytes()).map_err(io_error)?;
-                }
-                writer.write_record(None::<&[u8]>).map_err(io_error)
-            }
-            RowEncoder::Json { writer, quoted_names, has_rows } => {
-                let mut line = String::new();
-                for (name, cell) in quoted_names.iter().zip(row) {
-                    line.extend([if line.is_empty() { "{" } else { "," }, name, ":", &json_text(cell)]);
-                }
-                let (before, after) = match self.layout.format {
-                    TableFormat::JsonArray if *has_rows => (",\n", ""),
-                    TableFormat::JsonArray => ("[\n", ""),
-                    TableFormat::JsonLines | TableFormat::Csv { .. } => ("", "\n"),
-                };
-                *has_rows = true;
-                write!(writer, "{before}{}}}{after}", escape_json(&line))
-            }
+    /// Appends a cell to the row. Returns its final text if that is too long for the intended spreadsheet.
+    pub(super) fn push(&mut self, cell: &Cell<'_>) -> Option<String> {
+        let column = self.cells;
+        self.cells += 1;
+        let TableFormat::Csv { has_semicolons, .. } = self.layout.format else {
+            self.row.push(if column == 0 { b'{' } else { b',' });
+            self.row.extend_from_slice(self.keys[column].as_bytes());
+            push_json(&mut self.row, cell);
+            return None;
+        };
+        let delimiter = if has_semicolons { b';' } else { b',' };
+        if column > 0 {
+            self.row.push(delimiter);
         }
+        let text = csv_text(cell, self.layout.is_raw, has_semicolons);
+        let text = if self.is_terminal { plain(&text) } else { Cow::Borrowed(&*text) };
+        push_csv(&mut self.row, &text, delimiter);
+        let is_too_long = text.len() > CELL_LEN_MAX
+            && self.layout.is_for_spreadsheet()
+            && text.encode_utf16().count() > CELL_LEN_MAX;
+        is_too_long.then(|| text.into_owned())
+    }
+
+    pub(super) fn end_row(&mut self) -> io::Result<()> {
+        let (before, after) = match self.layout.format {
+            TableFormat::JsonArray if self.has_rows => (",\n", "}"),
+            TableFormat::JsonArray => ("[\n", "}"),
+            TableFormat::JsonLines => ("", "}\n"),
+            TableFormat::Csv { .. } => ("", "\n"),
+        };
+        self.row.extend_from_slice(after.as_bytes());
+        let result = self.output.write_all(before.as_bytes()).and_then(|()| self.output.write_all(&self.row));
+        self.row.clear();
+        (self.cells, self.has_rows) = (0, true);
+        result
     }
 }
 
@@ -154,29 +157,43 @@ fn column_names(fields: &[String], has_properties: bool) -> Vec<String> {
 fn csv_text<'a>(cell: &'a Cell<'_>, is_raw: bool, has_decimal_comma: bool) -> Cow<'a, str> {
     match cell {
         Cell::Missing => "".into(),
-        Cell::Number(number) if has_decimal_comma => number.replace('.', ",").into(),
-        Cell::Date(date) if has_decimal_comma => date.replace('.', ",").into(),
-        Cell::Date(date) => date.into(),
+        Cell::Number(text) | Cell::Date(text) if has_decimal_comma => text.replace('.', ",").into(),
         Cell::Text(text) if !is_raw => spreadsheet::protect_text(text),
         Cell::Json(json) if !is_raw => spreadsheet::protect_interior(json),
-        Cell::Number(text) | Cell::Json(text) | Cell::Text(text) => Cow::Borrowed(text),
+        Cell::Number(text) | Cell::Json(text) | Cell::Text(text) | Cell::Date(text) => Cow::Borrowed(text),
+        Cell::SafeText(text) => Cow::Borrowed(text),
     }
 }
 
-fn json_text<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
-    match cell {
-        Cell::Missing => "null".into(),
-        Cell::Number(json) | Cell::Json(json) => cell::quote_out_of_range(json),
-        Cell::Text(text) => quote(text).into(),
-        Cell::Date(date) => quote(date).into(),
+/// Quotes `text` as in RFC 4180. A semicolon is always quoted, for spreadsheets that split at both separators.
+fn push_csv(row: &mut Vec<u8>, text: &str, delimiter: u8) {
+    let may_need_quotes = any_byte(text, |byte| (byte <= b',') | (byte == b';'));
+    if !may_need_quotes
+        || !text.bytes().any(|byte| byte == delimiter || matches!(byte, b';' | b'"' | b'\n' | b'\r'))
+    {
+        return row.extend_from_slice(text.as_bytes());
     }
+    // The room is filled with quotation marks, so skipping a byte doubles a mark without a branch.
+    let mut at = row.len() + 1;
+    row.resize(at + 2 * text.len() + 1, b'"');
+    let quoted = row.as_mut_slice();
+    for byte in text.bytes() {
+        quoted[at] = byte;
+        at += 1 + usize::from(byte == b'"');
+    }
+    row.truncate(at + 1);
 }
 
-/// Unlike the conversion of the csv crate, this keeps the kind that identifies a closed pipe.
-fn io_error(error: csv::Error) -> io::Error {
-    let kind = match error.kind() {
-        csv::ErrorKind::Io(error) => error.kind(),
-        _ => io::ErrorKind::Other,
-    };
-    io::Error::new(kind, error)
+fn push_json(row: &mut Vec<u8>, cell: &Cell<'_>) {
+    let mut push = |json: &str| row.extend_from_slice(json.as_bytes());
+    match (cell, cell.text()) {
+        (_, None) => push("null"),
+        (Cell::Number(_) | Cell::Json(_), Some(json)) => push(&escape_json(&cell::quote_out_of_range(json))),
+        (_, Some(text))
+            if any_byte(text, |byte| !matches!(byte, b' '..=b'~') | (byte == b'"') | (byte == b'\\')) =>
+        {
+            push(&escape_json(&quote(text)));
+        }
+        (_, Some(text)) => ["\"", text, "\""].into_iter().for_each(push),
+    }
 }

@@ -2,13 +2,14 @@
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
-use jiff::fmt::temporal::DateTimeParser;
+use jiff::fmt::temporal::{DateTimeParser, DateTimePrinter};
 use jiff::tz::TimeZone;
 use quorate_common::duration::{self, MILLISECOND};
 use quorate_common::error::Failure;
 use std::time::SystemTime;
 
 const DAYS_PER_MONTH: f64 = 365.25 / 12.0;
+const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
 
 /// A non-empty range of arrival times, which includes its start and excludes its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,11 +121,17 @@ fn parse_age_ms(text: &str) -> Option<i128> {
 
 /// Formats a time in ISO 8601. It always has three decimals, because pandas expects one format in a column.
 pub(super) fn format(ms: i64, zone: &TimeZone) -> Option<String> {
+    let mut text = String::new();
+    write(ms, zone, &mut text).map(|()| text)
+}
+
+/// Appends the result of [`format`] to `text`.
+pub(super) fn write(ms: i64, zone: &TimeZone, text: &mut String) -> Option<()> {
     let time = Timestamp::from_millisecond(ms).ok()?;
-    Some(match *zone == TimeZone::UTC {
-        true => format!("{time:.3}"),
-        false => format!("{:.3}", time.display_with_offset(zone.to_offset(time))),
-    })
+    match *zone == TimeZone::UTC {
+        true => PRINTER.print_timestamp(&time, text).ok(),
+        false => PRINTER.print_timestamp_with_offset(&time, zone.to_offset(time), text).ok(),
+    }
 }
 
 /// The time that a clock in `zone` shows.
@@ -143,9 +150,9 @@ pub(super) fn parse_local(text: &str, zone: &TimeZone) -> Option<DateTime> {
     (local.year() >= 1900).then_some(local)
 }
 
-/// Formats a time as spreadsheets recognize it, without a `T` or a zone.
-pub(super) fn format_local(time: DateTime) -> String {
-    format!("{} {:.3}", time.date(), time.time())
+/// Appends a time to `text` as spreadsheets recognize it, without a `T` or a zone.
+pub(super) fn write_local(time: DateTime, text: &mut String) {
+    PRINTER.separator(b' ').print_datetime(&time, text).expect("a string accepts any text");
 }
 
 /// The name under which another host knows the zone `text`, which differs only for `local`.
