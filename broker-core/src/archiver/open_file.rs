@@ -218,7 +218,12 @@ impl OpenFile {
         let later =
             later.map(|it| ArchiveGap::open(it.period.from_ms, it.period.to_ms, GapReason::MissedImport));
         let mut open = Vec::from_iter(self.state.gaps.iter().copied().filter(|gap| !gap.is_final));
-        self.reconcile(&Vec::from_iter(gaps.iter().copied().chain(later)));
+        // No file has the readings up to the moment of its own loss, even if a slow clock says so.
+        let losses = self.state.gaps.iter().filter(|gap| gap.reason == GapReason::NoCopy);
+        let ends = losses
+            .map(|gap| ArchiveGap { from_ms: gap.to_ms, ..*gap })
+            .filter(|end| !end.is_covered_by(gaps));
+        self.reconcile(&Vec::from_iter(gaps.iter().copied().chain(later).chain(ends)));
         // Another holder may still have some of the remaining readings.
         let started_ms = self.policy.started_ms.unwrap_or(0);
         for gap in self.state.gaps.iter_mut().filter(|gap| gap.to_ms > started_ms) {

@@ -2,10 +2,11 @@
 
 use super::comparison::{Compared, Comparison};
 use super::context::ArchiveContext;
+use super::open_file::OpenFile;
 use super::turn::interval;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
-use crate::archive::gaps::GapReason;
+use crate::archive::gaps::{ArchiveGap, GapReason};
 use crate::archive::inventory::HourDigests;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
@@ -22,6 +23,9 @@ pub(super) struct Repair {
     better: BTreeSet<NodeId>,
     /// The members' digests of fetched hours that still differ, because this copy has more rows or refuses some.
     fetched: BTreeMap<NodeId, HourDigests>,
+    /// The gaps and the clock skew of each incomplete member in this round. With a wrong clock, two copies can lack
+    /// the same reading although their gaps are disjoint. So these count only after all members have been asked.
+    deferred: Vec<(Vec<ArchiveGap>, i64)>,
     last_round_at: Instant,
     round: Option<Round>,
 }
@@ -55,9 +59,13 @@ impl Repair {
         cx.findings.differs_from = round.differs_from;
         let own = cx.turn.own;
         // A newer gap needs another round.
-        if let Some(file) =
+        let Some(file) =
             cx.copy.file_mut().filter(|file| Some((file.epoch, file.gap_version)) == self.version)
-            && file.has_open_gap()
+        else {
+            return Poll::Ready(());
+        };
+        self.deferred.drain(..).for_each(|(theirs, skew_ms)| reconcile(file, &theirs, skew_ms));
+        if file.has_open_gap()
             && file.policy.holders.iter().all(|it| *it == own.0 || self.compared.contains(&NodeId(*it)))
         {
             // A spent budget has its own alert.
@@ -145,11 +153,19 @@ impl Repair {
         inventory.gaps.iter_mut().for_each(|gap| gap.widen(skew_ms));
         let theirs = file.with_inherited(&inventory.gaps);
         if is_whole {
-            file.state.gaps.iter_mut().for_each(|gap| gap.widen(-skew_ms));
-            file.reconcile(&theirs);
+            if theirs.iter().any(ArchiveGap::is_unresolved) {
+                self.deferred.push((theirs, skew_ms));
+            } else {
+                reconcile(file, &theirs, skew_ms);
+            }
             self.compared.extend(has_passed_barrier.then_some(member));
         } else if file.state.gaps.iter().any(|gap| gap.is_reported() && !gap.is_covered_by(&theirs)) {
             self.better.insert(member);
         }
     }
+}
+
+fn reconcile(file: &mut OpenFile, theirs: &[ArchiveGap], skew_ms: i64) {
+    file.state.gaps.iter_mut().for_each(|gap| gap.widen(-skew_ms));
+    file.reconcile(theirs);
 }

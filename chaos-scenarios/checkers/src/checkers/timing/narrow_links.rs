@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Runs outside the simulator.
 /// - Runs with a fault other than a bandwidth limit, or with a link below 1 Mbit/s. `CloseJustified` (checker
 ///   52) covers runs without any fault.
+/// - The first disconnection of a client after a full queue has refused its publish.
 pub(in crate::checkers) const NO_OVERLOAD_ON_SLOW_LINKS: Checker = Checker {
     number: 80,
     name: "NoOverloadOnSlowLinks",
@@ -73,6 +74,7 @@ pub(in crate::checkers) const SLOW_LINK_MEMBER_HANDLED: Checker = Checker {
 /// Exemptions:
 /// - Runs outside the simulator.
 /// - Runs with any fault other than the one broken link.
+/// - The first disconnection of a client after a full queue has refused its publish.
 /// - Clusters that do not consist of exactly three members, each with a replica of every shard.
 pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
     number: 85,
@@ -131,19 +133,22 @@ fn transmission_time(bytes: u64, bytes_per_ms: u64) -> Duration {
 
 fn lost_connection(model: &Model<'_>) -> Option<Violation> {
     model.cases.count("connections", None, model.conns.len());
+    // A client whose publish a full queue has refused must reconnect, whatever the links do.
+    let mut refused = BTreeSet::new();
     model.events().find_map(|(index, node, event)| {
-        let Event::Disconnected { conn, code, why, .. } = event else {
+        if let Event::LimitReached { limit, client_id } = event
+            && limit.starts_with("queue_")
+        {
+            refused.insert(client_id);
+        }
+        let Event::Disconnected { conn, client_id, code, why } = event else {
             return None;
         };
-        // A full disk is another fault: a stopped copy refuses publishes, and their clients must then reconnect.
-        (*code == ReasonCode::ServerBusy as u8 && !model.archive.may_have_stopped(model.at(index))).then(
-            || {
-                let what = format!(
-                    "node {node} closed connection {conn}, although it could reach a majority: {why}"
-                );
-                Violation { conn: Some(*conn), ..Violation::at(model, index, what) }
-            },
-        )
+        (*code == ReasonCode::ServerBusy as u8 && !refused.remove(client_id)).then(|| {
+            let what =
+                format!("node {node} closed connection {conn}, although it could reach a majority: {why}");
+            Violation { conn: Some(*conn), ..Violation::at(model, index, what) }
+        })
     })
 }
 
