@@ -33,14 +33,14 @@ pub mod archive {
         ArchiveInput, ArchiveOptions, ArchiveOutput, ArchiveRequest, ArchiveResponse, ArchiveResult,
         ArchiveTimer, CopyId, CopyReport, FilterAddition, ImportCoverageRequest, ImportedPage, QueryOutput,
     };
-    pub use crate::archive::budget::{BudgetRule, DiskSample};
+    pub use crate::archive::budget::DiskSample;
     pub use crate::archive::conformance;
     pub use crate::archive::copy_state::{CopyCoverage, CopyState, QueueState};
     pub use crate::archive::counts::{ImportResult, ReadingCount};
     pub use crate::archive::error::{ArchiveError, CopyError, CopyProblem, Incompleteness, StoreError};
     pub use crate::archive::exclusions::RowExclusions;
     pub use crate::archive::gaps::{ArchiveGap, GapReason};
-    pub use crate::archive::inventory::{ArchiveInventory, Digest, HOUR_MS, HourDigests, scrub_step};
+    pub use crate::archive::inventory::{ArchiveInventory, DAY_MS, Digest, HOUR_MS, HourDigests, scrub_step};
     pub use crate::archive::policy::{
         ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, DeletionSelector,
         RetentionRule, can_record,
@@ -49,7 +49,8 @@ pub mod archive {
         LATEST_MS, Row, RowCursor, RowPage, RowRange, properties_json, row_checksum,
     };
     pub use crate::archive::store::{
-        OpenRequest, QueryChunk, ReadJob, StoreJob, StoreReply, StoreResult, StoreUsage, WriteJob, WriteReply,
+        OpenRequest, QueryChunk, ReadJob, SealedUsage, StoreJob, StoreReply, StoreResult, StoreUsage,
+        WriteJob, WriteReply,
     };
 }
 

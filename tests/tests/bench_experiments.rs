@@ -60,7 +60,10 @@ fn queries_of_the_archive_are_measured() {
 #[test]
 fn exports_are_measured() {
     let rows = rows(&["--export", "10000"]);
-    assert_eq!(rows.iter().map(|row| &row[2]).collect::<Vec<_>>(), ["10000", "100", "100", "100"]);
+    assert_eq!(
+        rows.iter().map(|row| &row[3]).collect::<Vec<_>>(),
+        ["10000", "100", "100", "100", "10000", "10000"]
+    );
 }
 
 /// `bench --backlog` fails unless every reading arrives, in order for its topic, within the memory limit.

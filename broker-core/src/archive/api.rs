@@ -7,7 +7,7 @@ use super::gaps::ArchiveGap;
 use super::inventory::ArchiveInventory;
 use super::policy::{ArrivalPeriod, Deletion, DeletionSelector, RetentionRule};
 use super::row::{Row, RowPage, RowRange};
-use super::store::{StoreJob, StoreResult};
+use super::store::{SealedUsage, StoreJob, StoreResult};
 use crate::base::ids::NodeId;
 use crate::base::time::Duration;
 use bytes::Bytes;
@@ -213,6 +213,8 @@ pub struct CopyReport {
     pub recent_readings: u64,
     /// The size of the file.
     pub bytes: u64,
+    /// The compressed part of the file.
+    pub sealed: Option<SealedUsage>,
     /// The size at which recording stops.
     pub budget_bytes: u64,
     /// The start of the first hour with rows.

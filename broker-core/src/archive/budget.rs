@@ -30,7 +30,7 @@ pub struct DiskSample {
 
 /// The values of the node on which the budget of its copy depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BudgetRule {
+pub(crate) struct BudgetRule {
     /// The explicit limit.
     pub(crate) size_max_bytes: Option<u64>,
     /// The space that the log has for new messages.
@@ -64,6 +64,11 @@ impl DiskSample {
         self.free_bytes.saturating_sub(self.stop_bytes())
     }
 
+    /// The space for readings that would otherwise be lost.
+    pub fn above_floor(self) -> u64 {
+        self.free_bytes.saturating_sub(self.stop_bytes() / FLOOR_SHARE)
+    }
+
     fn stop_bytes(self) -> u64 {
         STOP_BYTES.min(self.total_bytes / 8)
     }
@@ -71,13 +76,9 @@ impl DiskSample {
 
 impl BudgetRule {
     /// Leaves only the disk's own size as a limit.
-    pub const UNLIMITED: BudgetRule =
+    #[cfg(test)]
+    pub(crate) const UNLIMITED: BudgetRule =
         BudgetRule { size_max_bytes: None, unreserved_log_bytes: u64::MAX, queue_bytes: 0 };
-
-    /// The size that a file of `bytes` may reach on `disk`.
-    pub fn bytes_max(self, disk: DiskSample, bytes: u64) -> u64 {
-        self.budget(disk, FileUsage { bytes, ..FileUsage::default() }).bytes
-    }
 
     pub(crate) fn budget(self, disk: DiskSample, usage: FileUsage) -> ArchiveBudget {
         // The log counts each byte of a message at least twice: in a segment, and in the next snapshot. Its space
@@ -89,10 +90,9 @@ impl BudgetRule {
         let resumed_limit = if usage.is_discarding { limit - limit / RESUME_SHARE } else { limit };
         // The hysteresis covers the log's segments, which come and go.
         let needed = if usage.is_stopped { disk.stop_bytes() / 2 } else { 0 };
-        let above_floor = disk.free_bytes.saturating_sub(disk.stop_bytes() / FLOOR_SHARE);
         ArchiveBudget {
             bytes: limit.min(usage.bytes.saturating_add(above_stop.min(log_room))),
-            discard_bytes: resumed_limit.min(usage.bytes.saturating_add(above_floor)),
+            discard_bytes: resumed_limit.min(usage.bytes.saturating_add(disk.above_floor())),
             is_stopped: (above_stop <= needed || log_room == 0) && usage.bytes < limit,
         }
     }

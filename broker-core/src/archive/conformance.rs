@@ -2,7 +2,6 @@
 //!
 //! It does not test durability, which only shows after a power loss, or queries, whose format is the driver's.
 
-use super::budget::BudgetRule;
 use super::copy_state::CopyState;
 use super::error::StoreError;
 use super::exclusions::RowExclusions;
@@ -13,6 +12,7 @@ use super::row::{Row, RowRange};
 use super::store::{
     OpenRequest, ReadJob, StoreJob, StoreReply, StoreResult, StoreUsage, WriteJob, WriteReply,
 };
+use crate::base::rng::Rng;
 use std::sync::Arc;
 
 /// An hour in 2027.
@@ -33,20 +33,26 @@ pub trait TestedStore {
     fn delete_file(&mut self);
 }
 
-/// Exercises all jobs except queries.
+/// Exercises all jobs except queries, without compression and with it.
 ///
 /// # Panics
 /// If the store violates its contract.
 pub fn check(store: &mut dyn TestedStore) {
     assert_eq!(store.run(StoreJob::Open(request(false, false))), Ok(StoreReply::Absent));
-    for test in [rows_and_state_persist, foreign_rows_are_skipped, purges_are_exact, damage_becomes_a_gap] {
+    let tests = [rows_and_state_persist, foreign_rows_are_skipped, purges_are_exact, damage_becomes_a_gap];
+    for (test, may_compress) in tests.into_iter().flat_map(|test| [(test, false), (test, true)]) {
         let (state, usage) = open(store, false);
         assert_eq!((state, usage.readings(0..i64::MAX)), (CopyState::default(), 0), "a new file is empty");
+        compact(store, may_compress);
         test(store);
+        let rows = (write(store, WriteJob::Merge).usage.hours, read(store, RowRange::ALL));
+        assert!(
+            (compact(store, true).hours, read(store, RowRange::ALL)) == rows,
+            "a compaction changes no row"
+        );
         store.delete_file();
-        let merge = || StoreJob::Write(WriteJob::Merge { checkpoint: false });
-        assert_eq!(store.run(merge()), Err(StoreError::Moved));
-        assert_eq!(store.run(merge()), Err(StoreError::Closed));
+        assert_eq!(store.run(StoreJob::Write(WriteJob::Merge)), Err(StoreError::Moved));
+        assert_eq!(store.run(StoreJob::Write(WriteJob::Merge)), Err(StoreError::Closed));
     }
 }
 
@@ -112,8 +118,8 @@ fn damage_becomes_a_gap(store: &mut dyn TestedStore) {
     let hour = |row: &Row| row.arrived_ms / HOUR_MS;
     let is_damaged = |result| matches!(result, Err(StoreError::Damaged(_)));
     let (hidden, damaged) = (all.remove(130), all.remove(10));
+    assert_eq!(verify(store, 0..i64::MAX), Ok(StoreReply::Done));
     store.hide_row(hidden.id);
-    assert_eq!(verify(store, 0..hour(&hidden)), Ok(StoreReply::Done));
     assert!(is_damaged(verify(store, hour(&hidden)..hour(&hidden) + 1)), "a verification counts the rows");
     store.damage_row(damaged.id);
     assert!(is_damaged(verify(store, 0..hour(&hidden))));
@@ -125,12 +131,13 @@ fn damage_becomes_a_gap(store: &mut dyn TestedStore) {
     assert_eq!(salvaged, CopyState { gaps: vec![state().gaps[0], lost(&damaged), lost(&hidden)], ..state() });
     assert_eq!(open(store, false).0, salvaged, "the salvage has stored its gaps");
     write(store, WriteJob::RemoveDamaged);
-    assert_eq!(*write(store, WriteJob::Merge { checkpoint: true }).usage.hours, digests(&all));
+    assert_eq!(*write(store, WriteJob::Merge).usage.hours, digests(&all));
     assert!(read(store, RowRange::ALL) == sorted(all), "a salvage keeps all intact rows");
 }
 
-/// Readings of three topics, one a minute.
+/// Readings of three topics, one a minute. Their payloads cannot be compressed.
 fn rows(count: i64, payload_bytes: usize) -> Vec<Row> {
+    let mut rng = Rng::from_seed(1);
     let row = |id: i64| Row {
         topic: format!("lab/{}", id % 3).into(),
         arrived_ms: START_MS + 1 + id * 60_000,
@@ -138,7 +145,7 @@ fn rows(count: i64, payload_bytes: usize) -> Vec<Row> {
         qos: (id % 3) as u8,
         retain: id % 2 == 0,
         properties: (id % 5 == 0).then(|| r#"{"payload_format":1}"#.to_owned()),
-        payload: format!("{id:payload_bytes$}").into(),
+        payload: (0..payload_bytes).map(|_| rng.next_u64() as u8).collect(),
     };
     (0..count).map(row).collect()
 }
@@ -158,7 +165,7 @@ fn state() -> CopyState {
 
 fn request(create: bool, is_damaged: bool) -> OpenRequest {
     let data_set = DATA_SET.to_owned();
-    OpenRequest { data_set, create, is_damaged, now_ms: NOW_MS, budget: BudgetRule::UNLIMITED }
+    OpenRequest { data_set, create, is_damaged, now_ms: NOW_MS, may_compress: false }
 }
 
 fn open(store: &mut dyn TestedStore, is_damaged: bool) -> (CopyState, StoreUsage) {
@@ -172,6 +179,15 @@ fn write(store: &mut dyn TestedStore, job: WriteJob) -> WriteReply {
     match store.run(StoreJob::Write(job)) {
         Ok(StoreReply::Written(reply)) => reply,
         other => panic!("a write results in {other:?}"),
+    }
+}
+
+fn compact(store: &mut dyn TestedStore, may_compress: bool) -> StoreUsage {
+    loop {
+        let reply = write(store, WriteJob::Compact { now_ms: NOW_MS, may_compress });
+        if !reply.has_next_step {
+            return reply.usage;
+        }
     }
 }
 

@@ -96,6 +96,11 @@ impl CopyState {
         ArchiveInventory { hours, gaps, imports, synced_ms: self.synced_ms, deletions: None }
     }
 
+    /// Whether the file is meant as a whole copy, but has never had all readings of any time.
+    pub fn is_unfinished(&self) -> bool {
+        self.data_set.is_some() && self.synced_ms == 0
+    }
+
     /// If the file is a whole copy: the ID of its data set, and the extent of an import of it.
     pub fn coverage(&self) -> Option<(String, CopyCoverage)> {
         let unsynced = ArchiveGap::open(self.synced_ms, LATEST_MS, GapReason::Restored);

@@ -41,7 +41,8 @@ impl RowExclusions {
         self.spared = Some(RetentionRules::new(policy));
     }
 
-    pub(crate) fn has_deletions(&self) -> bool {
+    /// Whether some readings are deleted on request.
+    pub fn has_deletions(&self) -> bool {
         !self.deletions.is_empty()
     }
 

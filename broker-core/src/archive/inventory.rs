@@ -8,8 +8,11 @@ use std::ops::Range;
 
 /// The length of the periods that copies compare.
 pub const HOUR_MS: i64 = 3_600_000;
-/// One step of a scrub covers whole hours, until it has this many rows.
-const SCRUB_ROWS: i64 = 20_000;
+/// A store compresses the readings of each day in UTC together.
+pub const DAY_MS: i64 = 24 * HOUR_MS;
+/// One step of a scrub ends with the day in which it reaches the first number of rows, or with the hour in which it
+/// reaches the second.
+const SCRUB_ROWS: [i64; 2] = [20_000, 2_000_000];
 
 /// The digest of each hour since 1970 that has rows.
 pub type HourDigests = BTreeMap<i64, Digest>;
@@ -39,13 +42,18 @@ impl Digest {
 
 /// The hours of the step of a scrub that begins at `first`. The last step ends at `i64::MAX`.
 pub fn scrub_step(hours: &HourDigests, first: i64) -> Range<i64> {
-    let mut rows = 0_i64;
-    let is_beyond = |(_, digest): &(&i64, &Digest)| {
-        let is_full = rows >= SCRUB_ROWS;
+    let (mut rows, mut previous) = (0_i64, first);
+    let is_beyond = |(hour, digest): &(&i64, &Digest)| {
+        let is_full = ends_step(rows, std::mem::replace(&mut previous, **hour), **hour);
         rows = rows.saturating_add(digest.0);
         is_full
     };
     first..hours.range(first..).find(is_beyond).map_or(i64::MAX, |(hour, _)| *hour)
+}
+
+/// Whether a step that has `rows` up to the hour `last` ends before the hour `next`.
+fn ends_step(rows: i64, last: i64, next: i64) -> bool {
+    rows >= SCRUB_ROWS[usize::from(last / 24 == next / 24)]
 }
 
 /// The content of a copy.
@@ -80,7 +88,7 @@ impl ArchiveInventory {
             let (since_ms, until_ms) = (hour * HOUR_MS, (hour + 1) * HOUR_MS);
             rows = match (ranges.last_mut(), rows) {
                 _ if is_known(hour, digest) => None,
-                (Some(last), Some(rows @ ..SCRUB_ROWS)) => {
+                (Some(last), Some(rows)) if !ends_step(rows, last.until_ms / HOUR_MS - 1, hour) => {
                     last.until_ms = until_ms;
                     Some(digest.0.saturating_add(rows))
                 }

@@ -1,11 +1,11 @@
 //! The jobs of the store that keeps a node's copy. [`conformance`](super::conformance) tests this contract.
 //!
 //! A store keeps rows and one [`CopyState`], and decides nothing. It runs [`StoreJob::Open`] and [`StoreJob::Write`]
-//! one at a time, in the order of their submission. Each write is atomic, and durable before its reply. After a
-//! failed write, all jobs fail with [`StoreError::Closed`] until the next `Open`. A [`StoreJob::Read`] may run beside
+//! one at a time, in the order of their submission. Each write is durable before its reply, and an `Append` is atomic.
+//! After a failed write, all jobs fail with [`StoreError::Closed`] until the next `Open`. A [`StoreJob::Read`] may run beside
 //! the writes, and sees at least those that were answered before its submission.
 
-use super::budget::{BudgetRule, DiskSample};
+use super::budget::DiskSample;
 use super::copy_state::CopyState;
 use super::counts::ReadingCount;
 use super::error::StoreError;
@@ -33,7 +33,7 @@ pub enum StoreJob {
 }
 
 /// The file to open. A store replaces a damaged file with one that has its intact rows, and the state that
-/// [`CopyState::salvaged`] returns.
+/// [`CopyState::salvaged`] returns. If its disk lacks the space for that, the job fails, and the next one continues.
 #[derive(Clone, Debug)]
 pub struct OpenRequest {
     /// The ID of the data set, which names the file.
@@ -44,8 +44,8 @@ pub struct OpenRequest {
     pub is_damaged: bool,
     /// The time of the salvage.
     pub now_ms: i64,
-    /// Limits the size of a salvaged file. The rows beyond it count as lost.
-    pub budget: BudgetRule,
+    /// See [`WriteJob::Compact`].
+    pub may_compress: bool,
 }
 
 /// A change of the file. A row whose key exists changes nothing.
@@ -67,9 +67,14 @@ pub enum WriteJob {
         skips_recorded: bool,
     },
     /// Only merges the staged rows.
-    Merge {
-        /// Whether the store also tidies up, as it should about once a minute.
-        checkpoint: bool,
+    Merge,
+    /// One step of a pass that compresses the rows of past days, returns free space, and erases the remains of deleted
+    /// rows. It changes no reading, and is small enough for a full disk.
+    Compact {
+        /// The system time.
+        now_ms: i64,
+        /// Whether the file may change to a format that versions before feature level 7 cannot open.
+        may_compress: bool,
     },
     /// Deletes some excluded rows. The step is small enough for a full disk.
     Purge {
@@ -139,6 +144,8 @@ pub struct WriteReply {
     pub added: u64,
     /// The position at which a `Purge` continues, unless it has finished.
     pub purge_from: Option<u64>,
+    /// Whether the pass of a `Compact` is unfinished.
+    pub has_next_step: bool,
 }
 
 /// The figures of an open file.
@@ -152,8 +159,21 @@ pub struct StoreUsage {
     pub first_staged_ms: Option<i64>,
     /// The size of the file, without its free pages.
     pub bytes: u64,
+    /// `None` if the file's format has no compression.
+    pub sealed: Option<SealedUsage>,
     /// The file's disk.
     pub disk: DiskSample,
+}
+
+/// The figures of the *sealed* rows, which the store has compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SealedUsage {
+    /// Their number.
+    pub rows: u64,
+    /// Their space in the file.
+    pub bytes: u64,
+    /// The most space that the rest of the file has taken recently. That part grows and shrinks each day.
+    pub unsealed_peak_bytes: u64,
 }
 
 impl StoreUsage {

@@ -99,7 +99,7 @@ impl Comparison {
                     }
                     let job = match theirs.inventory.hours.is_empty() {
                         true => None,
-                        false => Some(cx.copy.write(cx.turn, WriteJob::Merge { checkpoint: false })),
+                        false => Some(cx.copy.write(cx.turn, WriteJob::Merge)),
                     };
                     self.step = ComparisonStep::Merging(theirs, job);
                     continue;

@@ -59,7 +59,7 @@ impl Flush {
                     }
                     let (epoch, synced_ms, was_fetching) =
                         (file.epoch, file.state.synced_ms, file.is_fetching());
-                    let job = cx.copy.write(cx.turn, WriteJob::Merge { checkpoint: false });
+                    let job = cx.copy.write(cx.turn, WriteJob::Merge);
                     FlushStep::Merging { job, epoch, synced_ms, was_fetching }
                 }
                 FlushStep::Merging { job, epoch, synced_ms, was_fetching } => {

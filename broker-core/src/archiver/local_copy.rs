@@ -82,7 +82,13 @@ impl LocalCopy {
     }
 
     /// Opens the file, and brings it up to date with `policy` and the budget. Only a holder creates a file.
-    pub(super) fn advance(&mut self, turn: &mut ArchiveTurn, policy: &Rc<ArchivePolicy>, budget: BudgetRule) {
+    pub(super) fn advance(
+        &mut self,
+        turn: &mut ArchiveTurn,
+        policy: &Rc<ArchivePolicy>,
+        budget: BudgetRule,
+        may_compress: bool,
+    ) {
         let is_holder = policy.holders.contains(&turn.own.0);
         let is_damaged = matches!(self.state, FileState::Closed { is_damaged: true });
         let is_due = match &self.state {
@@ -109,7 +115,7 @@ impl LocalCopy {
         if is_due {
             let (data_set, now_ms) = (policy.id.clone(), turn.now_ms);
             self.epoch = self.epoch.wrapping_add(1);
-            let request = OpenRequest { data_set, create: is_holder, is_damaged, now_ms, budget };
+            let request = OpenRequest { data_set, create: is_holder, is_damaged, now_ms, may_compress };
             self.state = FileState::Opening(self.submit(turn, StoreJob::Open(request)));
         }
         if let FileState::Open(file) = &mut self.state {

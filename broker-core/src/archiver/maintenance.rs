@@ -1,4 +1,4 @@
-//! The periodic work on this node's file, also at a former holder: barriers, purges, checks and the scrub.
+//! The periodic work on this node's file, also at a former holder: barriers, purges, compactions, checks and the scrub.
 
 use super::barrier::Barrier;
 use super::context::ArchiveContext;
@@ -10,6 +10,7 @@ use crate::archive::gaps::GapReason;
 use crate::archive::inventory::scrub_step;
 use crate::archive::policy::ArchivePolicy;
 use crate::archive::store::{ReadJob, WriteJob};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub(super) struct Maintenance {
     purge: Option<(PendingJob, Arc<RowExclusions>)>,
     check: Option<PendingJob>,
     check_at: Instant,
-    checkpoint_at: Instant,
+    compaction: Option<PendingJob>,
+    compact_at: Instant,
     scrub: Scrub,
 }
 
@@ -45,15 +47,23 @@ enum Scrub {
 
 impl Maintenance {
     pub(super) fn new(now: Instant) -> Self {
-        let (check_at, checkpoint_at) = (now + interval() / 6, now + 2 * interval());
-        let scrub = Scrub::Paused(checkpoint_at);
-        Maintenance { barrier: None, passed: None, purge: None, check: None, check_at, checkpoint_at, scrub }
+        Maintenance {
+            barrier: None,
+            passed: None,
+            purge: None,
+            check: None,
+            check_at: now + interval() / 6,
+            compaction: None,
+            compact_at: now + interval() / 6,
+            scrub: Scrub::Paused(now + 2 * interval()),
+        }
     }
 
     pub(super) fn advance(&mut self, cx: &mut ArchiveContext<'_>) {
         while self.pass_barrier(cx).is_ready() {}
         while self.purge(cx).is_ready() {}
         self.finish_deletions(cx);
+        while self.compact(cx).is_ready() {}
         while self.check(cx).is_ready() {}
         while self.scrub(cx).is_ready() {}
     }
@@ -100,13 +110,34 @@ impl Maintenance {
     }
 
     /// Ends the open deletions, once the queue has none of their readings.
-    fn finish_deletions(&self, cx: &mut ArchiveContext<'_>) {
+    fn finish_deletions(&mut self, cx: &mut ArchiveContext<'_>) {
         let is_holder = cx.holder_policy().is_some();
         let Some(file) = cx.copy.file_mut().filter(|file| file.has_open_deletions()) else { return };
         let passed = self.passed.as_ref().filter(|(epoch, _)| *epoch == file.epoch).map(|(_, policy)| policy);
         if let Some(policy) = if is_holder { passed.cloned() } else { Some(file.policy.clone()) } {
             file.finish_deletions(&policy);
+            if !file.has_open_deletions() {
+                self.compact_at = cx.turn.now;
+            }
         }
+    }
+
+    /// Runs a pass at intervals, and after each deletion.
+    fn compact(&mut self, cx: &mut ArchiveContext<'_>) -> Poll<()> {
+        if let Some(job) = &self.compaction {
+            if ready!(job.poll_written()).is_ok_and(|reply| reply.has_next_step) {
+                self.compact_at = cx.turn.now;
+            }
+            self.compaction = None;
+        }
+        if cx.copy.file().is_none() {
+            return Poll::Pending;
+        }
+        ready!(cx.turn.poll_until(ArchiveTimer::Maintenance, self.compact_at));
+        let (now_ms, may_compress) = (cx.turn.now_ms, cx.has_level(FeatureLevel::COMPRESSED_ARCHIVE));
+        self.compact_at = cx.turn.now + 2 * interval();
+        self.compaction = Some(cx.copy.write(cx.turn, WriteJob::Compact { now_ms, may_compress }));
+        Poll::Ready(())
     }
 
     /// Submits a job at intervals, whose reply shows that the file is in place, and how full its disk is.
@@ -122,10 +153,7 @@ impl Maintenance {
         // A salvaged file is kept until other copies have replaced all that it has lost.
         let is_loss = |reason| matches!(reason, GapReason::Damaged | GapReason::NoCopy);
         let is_repaired = cx.is_complete() && !file.state.gaps.iter().any(|gap| is_loss(gap.reason));
-        self.check = Some(if cx.turn.now >= self.checkpoint_at {
-            self.checkpoint_at = cx.turn.now + 2 * interval();
-            cx.copy.write(cx.turn, WriteJob::Merge { checkpoint: true })
-        } else if is_repaired {
+        self.check = Some(if is_repaired {
             cx.copy.write(cx.turn, WriteJob::RemoveDamaged)
         } else {
             cx.copy.append(cx.turn, Vec::new())

@@ -46,6 +46,7 @@ use crate::architecture::Architecture;
 use crate::archive::api::{ArchiveInput, ArchiveOptions, ArchiveTimer};
 use crate::archive::budget::BudgetRule;
 use crate::archive::policy::ArchivePolicy;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
@@ -233,7 +234,8 @@ impl Archiver {
         };
         cx.turn.deadline = None;
         if let Some(policy) = policy {
-            cx.copy.advance(cx.turn, policy, budget);
+            let may_compress = cx.has_level(FeatureLevel::COMPRESSED_ARCHIVE);
+            cx.copy.advance(cx.turn, policy, budget, may_compress);
         }
         let holder_policy = cx.holder_policy().map(|policy| &**policy);
         cx.feed.advance(cx.turn, cx.gateway, cx.copy, holder_policy);

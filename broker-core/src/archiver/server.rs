@@ -105,7 +105,7 @@ impl ServedCall {
                 let file = ready!(cx.copy.poll_open())?;
                 // A settled hour can have staged rows too, from a late queue.
                 if self.job.is_some() || file.usage.first_staged_ms.is_some_and(|it| it / HOUR_MS < end) {
-                    let merge = || cx.copy.write(cx.turn, WriteJob::Merge { checkpoint: false });
+                    let merge = || cx.copy.write(cx.turn, WriteJob::Merge);
                     ready!(self.job.get_or_insert_with(merge).poll())?;
                 }
                 Reply::Inventory(ready!(settled_inventory(cx, end, digest))?)

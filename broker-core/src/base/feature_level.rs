@@ -119,6 +119,8 @@ impl FeatureLevel {
     pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
     /// The archive's policy lists the imports, so that a copy notices the ones that it has missed.
     pub(crate) const LISTED_IMPORTS: FeatureLevel = FeatureLevel::SEVENTH;
+    /// A copy of the archive has schema 2, which compresses its readings.
+    pub const COMPRESSED_ARCHIVE: FeatureLevel = FeatureLevel::SEVENTH;
     /// Members compare and query their copies of the archive through peer frames. Two members use these as soon as
     /// both support them, because nothing stores them.
     pub(crate) const ARCHIVE_FRAMES: FeatureLevel = FeatureLevel::SEVENTH;

@@ -1,9 +1,12 @@
 //! Reads a recorder's database or an archive's file, for an import.
 
-use crate::archive::{ArchiveReader, FileError};
-use crate::export::{describe_utc, is_archive, scan_file};
+use crate::archive::FileError;
+use crate::archive::intact_rows::{SuspectFile, has_block};
+use crate::export::{check_importable, describe_utc, scan_file};
+use crate::read_only::{ReadConnection, is_archive};
 use broker_core::internal::archive::{ArchiveGap, CopyCoverage, GapReason, LATEST_MS, Row, RowPage};
 use quorate_common::error::Failure;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::xxh64;
 
@@ -14,7 +17,7 @@ const FIRST_FOREIGN_ID: i64 = i64::MIN / 2;
 pub struct ImportSource {
     path: PathBuf,
     /// `None` for a recorder's database.
-    archive: Option<ArchiveReader>,
+    archive: Option<(SuspectFile, File)>,
 }
 
 /// The result of reading an [`ImportSource`].
@@ -29,8 +32,22 @@ impl ImportSource {
     /// # Errors
     /// If the file is neither a recorder's database nor an archive.
     pub fn open(path: &Path) -> Result<Self, Failure> {
-        let archive = is_archive(path)?.then(|| ArchiveReader::open(path)).transpose();
-        Ok(ImportSource { archive: archive.map_err(|error| failure(path, &error))?, path: path.to_owned() })
+        if !(path.is_file() && is_archive(path).is_ok_and(|is_archive| is_archive)) {
+            match check_importable(path) {
+                Err(_) if path.is_file() && File::open(path).is_ok_and(|file| has_block(&file)) => {}
+                checked => return checked.map(|()| ImportSource { archive: None, path: path.to_owned() }),
+            }
+        }
+        let open = || {
+            Ok((
+                SuspectFile::new(ReadConnection::connect(path, FileError::from)?.connection)?,
+                File::open(path)?,
+            ))
+        };
+        Ok(ImportSource {
+            archive: Some(open().map_err(|error| failure(path, &error))?),
+            path: path.to_owned(),
+        })
     }
 
     /// Passes all intact readings to `send`, in pages.
@@ -41,23 +58,32 @@ impl ImportSource {
         &self,
         send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
     ) -> Result<ImportedFile, Failure> {
-        let Some(view) = &self.archive else {
+        let Some((archive, file)) = &self.archive else {
             return Ok(ImportedFile { warnings: self.read_recorded(send)?, coverage: None });
         };
-        // Read this first, because a node may be adding rows to the file.
-        let mut coverage = view.state().map_err(|error| failure(&self.path, &error))?.coverage();
-        let lost = view.read_intact(&mut |rows| send(rows).map(|()| true))?;
-        let warning = lost.first().map(|first| {
-            let (path, from) = (self.path.display(), describe_utc(first.from_ms));
-            format!(
-                "{path} is damaged, so some of its readings from {from} on were left out; import another copy"
-            )
-        });
+        let (state, lost) = (archive.state(), archive.read_intact(file, send)?);
+        let path = self.path.display();
+        let mut warnings = Vec::from_iter(lost.first().map(|first| {
+            let from = if first.from_ms == 0 { "the beginning".to_owned() } else { describe_utc(first.from_ms) };
+            format!("{path} is damaged, so some of its readings from {from} on may be left out; import another copy")
+        }));
+        let mut coverage = match state {
+            Ok(state) => {
+                warnings.extend(
+                    state
+                        .is_unfinished()
+                        .then(|| format!("{path} was never completed, so it lacks readings")),
+                );
+                state.coverage()
+            }
+            // Without its state, the file counts as one of another data set.
+            Err(_) => Some((String::new(), CopyCoverage { gaps: Vec::new(), imports: Vec::new() })),
+        };
         if let Some((_, CopyCoverage { gaps, .. })) = &mut coverage {
             let lost = lost.iter().map(|it| ArchiveGap::open(it.from_ms, it.to_ms, GapReason::Damaged));
             gaps.extend(lost.map(|gap| ArchiveGap { is_final: true, ..gap }));
         }
-        Ok(ImportedFile { warnings: warning.into_iter().collect(), coverage })
+        Ok(ImportedFile { warnings, coverage })
     }
 
     fn read_recorded(

@@ -20,6 +20,7 @@ mod failover;
 mod import;
 mod lenient_publish;
 mod login;
+mod read_only;
 mod record;
 mod redelivery;
 mod session;

@@ -22,6 +22,9 @@ use quorate_common::{duration, retention};
 use quorate_recorder::export::describe_utc;
 use std::path::PathBuf;
 
+/// A longer forecast has no meaning.
+const DAYS_MAX: u64 = 36_500;
+
 const EXAMPLES: &str = "\
     Examples:\n  quorate archive add 'lab/#' --keep 365d    keep these readings for a year\n  \
     quorate archive                            show the filters and the copies\n  \
@@ -184,7 +187,10 @@ fn copy_row(ArchiveCopy { node, status }: &ArchiveCopy) -> [String; 6] {
         status.readings.to_string(),
         format_bytes(status.bytes),
         format_bytes(status.budget_bytes),
-        status.days_left.map_or_else(|| "-".to_owned(), |days| days.to_string()),
+        status.days_left.map_or_else(
+            || "-".to_owned(),
+            |days| if days > DAYS_MAX { format!("over {DAYS_MAX}") } else { days.to_string() },
+        ),
         status
             .problem
             .as_ref()

@@ -140,15 +140,10 @@ impl ArchiveFile {
         ReadingCount { readings, topics: BTreeSet::from_iter(topics).len() as u64, is_lower_bound: false }
     }
 
-    /// A file with the intact rows that fit into `bytes_max`, and a gap for each hour that lacks a row.
-    pub(super) fn salvage(&self, bytes_max: u64, now_ms: i64) -> ArchiveFile {
+    /// A file with the intact rows, and a gap for each hour that lacks a row.
+    pub(super) fn salvage(&self, now_ms: i64) -> ArchiveFile {
         let mut file = ArchiveFile::new(self.data_set.clone());
-        let mut bytes = 0;
-        let fitting = self.intact_rows().take_while(|row| {
-            bytes += row_bytes(row);
-            bytes <= bytes_max
-        });
-        file.insert(fitting.cloned().collect(), false);
+        file.insert(self.intact_rows().cloned().collect(), false);
         let period = |hour: i64| ArrivalPeriod { from_ms: hour * HOUR_MS, to_ms: (hour + 1) * HOUR_MS - 1 };
         let lost = Vec::from_iter(file.short_hours(&self.hours).map(period));
         file.stage(self.staged.values().cloned().collect());

@@ -189,10 +189,9 @@ impl SimStore {
                 self.reserve(&[])?;
                 let file = Rc::new(match found {
                     Some(damaged) => {
-                        self.damaged_bytes = 0;
-                        let bytes_max = request.budget.bytes_max(self.disk(), 0);
-                        self.damaged_bytes = damaged.bytes;
-                        damaged.salvage(bytes_max, request.now_ms)
+                        let salvaged = damaged.salvage(request.now_ms);
+                        self.damaged_bytes = damaged.bytes - salvaged.bytes;
+                        salvaged
                     }
                     None => ArchiveFile::new(request.data_set),
                 });
@@ -214,7 +213,7 @@ impl SimStore {
             self.reserve(rows)?;
         }
         let file = Rc::make_mut(self.file.as_mut().expect("the open file exists"));
-        let (mut added, mut purge_from) = (0, None);
+        let (mut added, mut purge_from, mut has_next_step) = (0, None, false);
         match job {
             WriteJob::Append { rows, state } => {
                 file.state = *state;
@@ -225,7 +224,11 @@ impl SimStore {
                 added = readings.len() as u64;
                 self.changes.push((RowChange::Inserted, readings));
             }
-            WriteJob::Merge { .. } => file.merge(),
+            WriteJob::Merge => file.merge(),
+            WriteJob::Compact { .. } => {
+                file.merge();
+                has_next_step = self.rng.percent(25);
+            }
             WriteJob::Purge { exclusions, from } => {
                 let (readings, next) = file.purge(&exclusions, from);
                 purge_from = next;
@@ -236,7 +239,7 @@ impl SimStore {
                 self.damaged_bytes = 0;
             }
         }
-        Ok(WriteReply { usage: self.usage(), added, purge_from })
+        Ok(WriteReply { usage: self.usage(), added, purge_from, has_next_step })
     }
 
     fn read(&mut self, job: ReadJob) -> StoreResult {
@@ -311,6 +314,7 @@ impl SimStore {
             staged_rows: file.staged.len() as u64,
             first_staged_ms: file.staged.values().map(|row| row.arrived_ms).min(),
             bytes: file.bytes,
+            sealed: None,
             disk: self.disk(),
         }
     }

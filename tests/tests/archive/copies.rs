@@ -77,7 +77,7 @@ fn a_damaged_reading_is_never_exported_and_costs_a_single_node_no_other_one() {
     nodes.stop(1);
     let mut bytes = fs::read(&file).unwrap();
     // Free pages can have old copies of the reading.
-    while let Some(reading) = bytes.windows(8).position(|window| window == b"310     ") {
+    while let Some(reading) = bytes.windows(4).position(|window| window == b"310 ") {
         bytes[reading] = b'9';
     }
     fs::write(&file, bytes).unwrap();

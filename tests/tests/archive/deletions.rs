@@ -153,7 +153,7 @@ fn undelete_revives_only_the_named_deletion() {
     publish(&nodes, 1, 15..16, 1);
     let second = nodes.json("archive --config 1.toml delete lab/# --yes")["requested_ms"].take();
 
-    archive("undelete lab/1").assert_error(1, "no deletion");
+    archive("undelete lab/1").assert_error(1, "no such deletion");
     archive("undelete lab/#").assert_error(1, "several deletions");
     archive(&format!("undelete lab/# --id {second}")).assert_success();
     assert_eq!(nodes.json("archive --config 1.toml import all.db")["added"], 0);

@@ -15,10 +15,13 @@ mod filling_disk;
 #[cfg(full_campaign)]
 mod lost_hosts;
 #[cfg(full_campaign)]
+mod power_cuts;
+#[cfg(full_campaign)]
 mod transfers;
 #[cfg(full_campaign)]
 mod wrong_clocks;
 
+use broker_core::internal::base::rng::Rng;
 use serde_json::Value;
 use std::ops::Range;
 use tests::{Client, Cluster, poll_until, qos1, v5};
@@ -30,9 +33,16 @@ fn start(count: u8, config: &str) -> Cluster {
     nodes
 }
 
-/// Publishes the `numbers` to seven topics, each padded to `bytes`.
+/// Publishes the `numbers` to seven topics, each padded to `bytes` with text that compresses poorly.
 fn publish(nodes: &Cluster, node: u8, numbers: Range<u32>, bytes: usize) {
-    let messages = numbers.map(|number| qos1(&format!("lab/{}", number % 7), format!("{number:<bytes$}")));
+    let mut rng = Rng::from_seed(numbers.start.into());
+    let messages = numbers.map(|number| {
+        let mut payload = number.to_string();
+        let padding =
+            [' '].into_iter().chain(std::iter::repeat_with(|| char::from(b'#' + rng.next_u64() as u8 % 92)));
+        payload.extend(padding.take(bytes.saturating_sub(payload.len())));
+        qos1(&format!("lab/{}", number % 7), payload)
+    });
     let mut sensor = Client::when_available(nodes.address(node), &v5("sensor"));
     sensor.publish_batches(50, messages).expect("the node accepts all readings");
 }
@@ -48,7 +58,7 @@ fn exported(nodes: &Cluster, node: u8) -> Vec<u32> {
 fn numbers(lines: &str) -> Vec<u32> {
     let number = |line: &str| {
         let row: Value = serde_json::from_str(line).expect(line);
-        row["payload"].to_string().trim_matches(['"', ' ']).parse().expect(line)
+        row["payload"].as_str().and_then(|text| text.split(' ').next()?.parse().ok()).expect(line)
     };
     let mut numbers = Vec::from_iter(lines.lines().map(number));
     numbers.sort_unstable();

@@ -6,6 +6,8 @@ use std::io::{Read as _, Write as _};
 use tests::sources::files_in;
 use tests::{Cluster, dial, eventually, http};
 
+const ZSTANDARD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
+
 #[test]
 fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     let nodes = start(1, "");
@@ -24,8 +26,8 @@ fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     assert_eq!([0, 1].map(|_| (back_up(), in_copy()).1), [30, 0]);
 
     let mut bytes = fs::read(&files("db")[0]).unwrap();
-    let reading = bytes.windows(4).position(|window| window == b"201 ").expect("the file has this reading");
-    bytes[reading] = b'7';
+    let block = bytes.windows(4).position(|window| window == ZSTANDARD_MAGIC).expect("the file has a block");
+    bytes[block + 100] ^= 1;
     fs::write(&files("db")[0], bytes).unwrap();
     let verify = || nodes.run(&format!("backup --verify {}", files("backup")[1].display()));
     verify().assert_error(1, "damaged");

@@ -40,6 +40,7 @@ impl Task<ArchiveResponse, ArchiveError> for Report {
             report.readings = file.usage.readings(0..i64::MAX);
             report.recent_readings = file.usage.readings(hour - 24..hour + 1);
             report.bytes = file.usage.bytes;
+            report.sealed = file.usage.sealed;
             report.budget_bytes = file.budget.bytes;
             report.first_ms = file.usage.hours.keys().next().map(|hour| hour * HOUR_MS);
             report.gaps.extend(file.state.gaps.iter().filter(|gap| gap.is_reported()));

@@ -71,6 +71,9 @@ pub struct CopyStatus {
     pub readings: u64,
     /// The size of the file.
     pub bytes: u64,
+    /// The compressed part of the file. It is missing before feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed: Option<SealedReadings>,
     /// The size at which recording stops.
     pub budget_bytes: u64,
     /// The days until the budget is spent. Null if retention prevents that, or if too little is known.
@@ -81,6 +84,15 @@ pub struct CopyStatus {
     pub gaps: Vec<ArchiveGap>,
     /// The time of each current subscription.
     pub subscribed_ms: BTreeMap<String, i64>,
+}
+
+/// The readings that a copy has compressed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SealedReadings {
+    /// Their number.
+    pub readings: u64,
+    /// Their space in the file.
+    pub bytes: u64,
 }
 
 /// One member's copy.

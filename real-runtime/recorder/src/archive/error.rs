@@ -20,24 +20,36 @@ pub enum FileError {
     Other(String),
 }
 
+impl FileError {
+    pub(super) fn damaged(cause: &str) -> Self {
+        FileError::Damaged(cause.to_owned())
+    }
+}
+
 impl From<rusqlite::Error> for FileError {
     fn from(error: rusqlite::Error) -> Self {
         use rusqlite::Error::{
-            FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType, Utf8Error,
+            FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType, SqlInputError, Utf8Error,
         };
-        let has_wrong_type = matches!(
+        let is_unexpected = matches!(
             error,
             FromSqlConversionFailure(..)
                 | IntegralValueOutOfRange(..)
                 | InvalidColumnType(..)
+                | SqlInputError { .. }
                 | Utf8Error(..)
         );
         let remedy = match error.sqlite_error_code() {
             // `Unknown` is a statement that does not fit the schema.
-            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown) => {
+            Some(
+                ErrorCode::DatabaseCorrupt
+                | ErrorCode::NotADatabase
+                | ErrorCode::ConstraintViolation
+                | ErrorCode::Unknown,
+            ) => {
                 return FileError::Damaged(error.to_string());
             }
-            _ if has_wrong_type => return FileError::Damaged(error.to_string()),
+            _ if is_unexpected => return FileError::Damaged(error.to_string()),
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
                 "close the program that locks the file"
             }

@@ -2,17 +2,18 @@
 
 use super::directory::ArchiveDirectory;
 use super::error::FileError;
-use super::salvage::{self, damaged_path, open_or_salvage, set_aside};
+use super::salvage::{self, open_or_salvage, set_aside};
 use super::store::{Store, SyncMode, inode};
 use super::view::ArchiveReader;
 use broker_core::internal::archive::{
-    OpenRequest, ReadJob, StoreError, StoreJob, StoreReply, StoreResult, WriteJob, WriteReply,
+    DAY_MS, OpenRequest, ReadJob, StoreError, StoreJob, StoreReply, StoreResult, WriteJob, WriteReply,
 };
 use quorate_node::simulation;
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// With less space than this, the compaction returns free pages at once.
+const CRAMPED_BYTES: u64 = 256 << 20;
 
 /// The store of a node's copy. Its methods block, and any thread may call them. The caller submits `Open` and `Write`
 /// jobs one at a time, and runs queries itself, on the [open file](StoreExecutor::open_file).
@@ -93,7 +94,9 @@ impl StoreExecutor {
         let mut writer = lock(&self.writer);
         writer.is_shut_down = true;
         *lock(&self.open_file) = None;
-        if let Some(Err(error)) = writer.store.take().map(|mut store| store.checkpoint()) {
+        if let Some(Err(error)) =
+            writer.store.take().map(|mut store| store.merge().and_then(|()| store.checkpoint(false)))
+        {
             tracing::error!(name: "archive_failed", target: "storage", "cannot close the archive: {error}");
         }
     }
@@ -124,8 +127,9 @@ impl StoreExecutor {
         if request.is_damaged {
             set_aside(path)?;
         }
-        let bytes_max = |bytes| request.budget.bytes_max(self.directory.disk(), bytes);
-        let store = open_or_salvage(path, self.sync_mode, &bytes_max, request.now_ms)?;
+        let bytes_max = |bytes| bytes + self.directory.disk().above_floor();
+        let store =
+            open_or_salvage(path, (self.sync_mode, request.may_compress), &bytes_max, request.now_ms)?;
         if self.sync_mode == SyncMode::Live {
             self.directory.sync()?;
         }
@@ -152,24 +156,34 @@ impl StoreExecutor {
     fn apply(&self, store: &mut Store, job: WriteJob) -> Result<WriteReply, FileError> {
         // SQLite finds its log by name, and that log may belong to another file by now.
         store.check_in_place()?;
-        let (mut added, mut purge_from) = (0, None);
+        let (mut added, mut purge_from, mut has_next_step) = (0, None, false);
         match job {
             WriteJob::Append { rows, state } => store.append(&rows, *state)?,
             WriteJob::Insert { rows, skips_recorded } => added = store.insert(&rows, skips_recorded)?,
-            WriteJob::Merge { checkpoint: false } => store.merge()?,
-            WriteJob::Merge { checkpoint: true } => store.checkpoint()?,
-            WriteJob::Purge { exclusions, from } => purge_from = store.purge_step(&exclusions, from)?,
-            WriteJob::RemoveDamaged => remove_damaged(&store.path),
+            WriteJob::Merge => store.merge()?,
+            WriteJob::Compact { now_ms, may_compress } => {
+                store.upgrade_if(may_compress)?;
+                let is_cramped = self.directory.disk().above_stop() < CRAMPED_BYTES;
+                has_next_step = store.compaction_step(now_ms - now_ms % DAY_MS, is_cramped)?;
+            }
+            WriteJob::Purge { exclusions, from } => {
+                let readings = store.readings();
+                purge_from = store.purge_step(&exclusions, from)?;
+                if exclusions.has_deletions() && store.readings() < readings {
+                    remove_damaged(&store.path, "may have deleted readings");
+                }
+            }
+            WriteJob::RemoveDamaged => remove_damaged(&store.path, "is no longer needed"),
         }
         // The core acknowledges the readings, so they must be in the file that a restart opens.
         store.check_in_place()?;
-        Ok(WriteReply { usage: store.usage(self.directory.disk()), added, purge_from })
+        Ok(WriteReply { usage: store.usage(self.directory.disk()), added, purge_from, has_next_step })
     }
 
     fn read(&self, job: ReadJob, is_late: &dyn Fn() -> bool) -> StoreResult {
         let file = self.open_file()?;
         let result = file.read(|path| {
-            let view = ArchiveReader::open(path)?;
+            let view = ArchiveReader::open_own(path)?;
             match job {
                 ReadJob::Page(range) => view.page(&range, &|_| true).map(StoreReply::Page),
                 ReadJob::Verify(hours) => view.verify(hours).map(|()| StoreReply::Done),
@@ -198,22 +212,22 @@ impl StoreExecutor {
         match error {
             FileError::Damaged(cause) => StoreError::Damaged(format!("{}: {cause}", path.display())),
             FileError::Moved => StoreError::Moved,
-            FileError::OverBudget | FileError::Other(_) => StoreError::Other(text),
+            FileError::OverBudget => {
+                StoreError::Other("its repair waits for disk space; free a few MiB".to_owned())
+            }
+            FileError::Other(_) => StoreError::Other(text),
         }
     }
 }
 
-/// Deletes the file that a salvage of `path` has left. A failure does not affect the copy.
-fn remove_damaged(path: &Path) {
-    let outcome = match fs::remove_file(damaged_path(path)) {
-        Ok(()) => "is deleted".to_owned(),
-        Err(error) if error.kind() == ErrorKind::NotFound => return,
-        Err(error) => format!("cannot be deleted: {error}"),
+/// Deletes the file that a salvage of `path` has left, for this `reason`. A failure does not affect the copy.
+fn remove_damaged(path: &Path, reason: &str) {
+    let outcome = match salvage::remove_damaged(path) {
+        Ok(true) => "and is deleted".to_owned(),
+        Ok(false) => return,
+        Err(error) => format!("but cannot be deleted: {error}"),
     };
-    tracing::info!(
-        name: "archive_repaired", target: "storage",
-        "the archive is repaired, and its damaged file {outcome}"
-    );
+    tracing::info!(name: "archive_repaired", target: "storage", "the archive's damaged file {reason}, {outcome}");
 }
 
 /// No panic leaves one of the executor's values inconsistent, so poisoning is ignored.

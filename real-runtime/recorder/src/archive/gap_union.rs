@@ -6,27 +6,14 @@
 use quorate_common::admin_types::archive::ArchiveGap;
 
 /// The gaps of both lists, sorted by time, without those that a gap of the other list covers.
-pub(crate) fn union(before: Vec<ArchiveGap>, after: Vec<ArchiveGap>) -> Vec<ArchiveGap> {
-    union_by_key(before, after, |gap| (gap.from_ms, gap.to_ms, gap.reason))
-}
-
-/// Like [`union`], for any representation. `key` returns the start, the end and the reason of a gap.
-pub(crate) fn union_by_key<G, R: Ord>(
-    mut before: Vec<G>,
-    mut after: Vec<G>,
-    key: impl Fn(&G) -> (i64, i64, R),
-) -> Vec<G> {
-    let remove_covered = |gaps: &mut Vec<G>, others: &[G]| {
-        let others = Vec::from_iter(others.iter().map(&key));
-        gaps.retain(|gap| {
-            let (from_ms, to_ms, reason) = key(gap);
-            !others.iter().any(|other| other.0 <= from_ms && to_ms <= other.1 && other.2 == reason)
-        });
+pub(crate) fn union(mut before: Vec<ArchiveGap>, mut after: Vec<ArchiveGap>) -> Vec<ArchiveGap> {
+    let covers = |outer: &ArchiveGap, gap: &ArchiveGap| {
+        outer.from_ms <= gap.from_ms && gap.to_ms <= outer.to_ms && outer.reason == gap.reason
     };
-    remove_covered(&mut before, &after);
-    remove_covered(&mut after, &before);
+    before.retain(|gap| !after.iter().any(|other| covers(other, gap)));
+    after.retain(|gap| !before.iter().any(|other| covers(other, gap)));
     after.append(&mut before);
-    after.sort_by_key(key);
+    after.sort_by_key(|gap| (gap.from_ms, gap.to_ms, gap.reason));
     after
 }
 

@@ -1,21 +1,32 @@
 //! The file of one copy of the archive. See `docs/internals/archive.md`.
 //!
 //! A [`Store`] writes the file, and any number of [`ArchiveReader`]s read it. Both block, and know nothing of
-//! the cluster. The same format serves as a node's copy, as its backup, and as a download. At a node, the core decides
-//! what the file holds, and a [`StoreExecutor`] runs its jobs.
+//! the cluster. At a node, the core decides what the file holds, and a [`StoreExecutor`] runs its jobs.
+//!
+//! ```text
+//!   append ──► staging ──merge──► messages ──seal──► blocks, parts
+//! ```
+//!
+//! A file of schema 1 has no blocks, and keeps all rows in `messages`. A download has that schema.
 
+pub(crate) mod batch;
+mod block;
+mod block_index;
 mod count;
 mod directory;
 mod download;
 mod error;
 mod executor;
+mod extent;
 pub(crate) mod gap_union;
-mod intact_rows;
-mod purge;
+pub(crate) mod intact_rows;
+mod part_scan;
+pub(crate) mod readings;
 mod salvage;
 mod sample;
-pub(crate) mod schema;
+mod schema;
 mod store;
+pub(crate) mod tables;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -24,7 +35,7 @@ pub use directory::ArchiveDirectory;
 pub use error::FileError;
 pub use executor::{FileIdentity, StoreExecutor};
 pub use salvage::{damaged_path, open_or_salvage, set_aside};
-pub use sample::add_sample;
+pub use sample::{SampleSensors, add_sample};
 pub use store::{Store, SyncMode};
 pub use view::ArchiveReader;
 

@@ -1,20 +1,17 @@
-//! The tables of an archive's file. `docs/guide/archive.md` documents them for users.
+//! The tables of an archive's file. `docs/reference/archive-format.md` documents them.
 
-use super::error::FileError;
-use crate::sqlite_files::read_header;
+use crate::sqlite_files::ARCHIVE_APPLICATION_ID;
 use rusqlite::Connection;
 
-/// `PRAGMA application_id`: "QARC" in ASCII.
-pub(crate) const APPLICATION_ID: i32 = 0x5141_5243;
-/// `PRAGMA user_version`.
-pub(crate) const VERSION: i32 = 1;
+/// `PRAGMA user_version` of a file without blocks, such as a download.
+pub(super) const PLAIN_VERSION: i32 = 1;
+/// `PRAGMA user_version` of a file with blocks.
+pub(super) const VERSION: i32 = 2;
+/// SQLite's default.
+pub(super) const PAGE_BYTES: usize = 4_096;
 
-/// The columns of `messages` and `staging`.
-pub(super) const COLUMNS: &str =
-    "topic_id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload";
-
-// `messages` has the columns of the recorder's table, so that one export reads both. The ID of a deleted topic is
-// never reused, because a running query could take the new topic for one that its user may read.
+// The ID of a deleted topic is never reused, because a running query could take the new topic for one that its user may
+// read.
 const TABLES: &str = "
 CREATE TABLE topics (
     id INTEGER PRIMARY KEY AUTOINCREMENT,
@@ -57,25 +54,32 @@ CREATE TABLE state (
 );
 ";
 
-/// Returns whether the file has the tables, or else is empty.
-pub(super) fn check(connection: &Connection) -> Result<bool, FileError> {
-    match read_header(connection)? {
-        (0, 0, 0) => Ok(false),
-        (APPLICATION_ID, VERSION, _) => Ok(true),
-        (APPLICATION_ID, version, _) if version > VERSION => Err(FileError::Other(format!(
-            "the archive has schema version {version}, but this program supports {VERSION}; upgrade Quorate"
-        ))),
-        _ => Err(FileError::Damaged("it is not an archive".to_owned())),
-    }
-}
+/// The changes from schema 1 to schema 2. The view `readings` would lack the sealed rows, so it fails with advice.
+pub(super) const BLOCK_TABLES: &str = r#"
+CREATE TABLE extents (
+    topic_id INTEGER PRIMARY KEY,
+    sealed_ms, sealed_id, rows, bytes, first_ms, last_ms, key_sum, checksum
+);
+CREATE TABLE blocks (
+    topic_id, last_ms, last_id, after_ms, after_id, first_ms, rows, bytes, compressed_bytes, number, checksum,
+    PRIMARY KEY (topic_id, last_ms, last_id)
+) WITHOUT ROWID;
+CREATE TABLE parts (id INTEGER PRIMARY KEY, bytes BLOB NOT NULL);
+ALTER TABLE state ADD COLUMN totals TEXT;
+ALTER TABLE state ADD COLUMN checksum INTEGER;
+DROP VIEW IF EXISTS readings;
+CREATE VIEW readings AS
+    SELECT * FROM "readings (this file is compressed; convert it with: quorate export FILE -o plain.db)";
+PRAGMA user_version = 2;
+"#;
 
-/// Creates the tables in an empty file, atomically.
+/// Creates the tables of schema 1 in an empty file, atomically.
 pub(super) fn create(connection: &Connection) -> rusqlite::Result<()> {
     // Deletions return their space to the file system.
     connection.pragma_update(None, "auto_vacuum", "INCREMENTAL")?;
     let transaction = connection.unchecked_transaction()?;
     transaction.execute_batch(TABLES)?;
-    transaction.pragma_update(None, "application_id", APPLICATION_ID)?;
-    transaction.pragma_update(None, "user_version", VERSION)?;
+    transaction.pragma_update(None, "application_id", ARCHIVE_APPLICATION_ID)?;
+    transaction.pragma_update(None, "user_version", PLAIN_VERSION)?;
     transaction.commit()
 }

@@ -1,13 +1,15 @@
+mod blocks;
+mod damage;
+
 use super::{
     ArchiveDirectory, ArchiveReader, FileError, Store, StoreExecutor, SyncMode, file_name, open_or_salvage,
     set_aside,
 };
 use crate::export::{self, ExportRequest};
-use crate::{ImportSource, ImportedFile};
 use broker_core::internal::archive::conformance::{self, DATA_SET, TestedStore};
 use broker_core::internal::archive::{
-    ArchiveFilter, ArchiveGap, ArchivePolicy, BudgetRule, CopyState, Deletion, GapReason, HOUR_MS, LATEST_MS,
-    OpenRequest, ReadJob, Row, RowExclusions, RowRange, StoreError, StoreJob, StoreResult,
+    ArchiveFilter, ArchiveGap, ArchivePolicy, CopyState, Deletion, GapReason, HOUR_MS, OpenRequest, ReadJob,
+    Row, RowExclusions, RowRange, StoreError, StoreJob, StoreResult,
 };
 use quorate_common::admin_types::archive::ExportQuery;
 use rusqlite::Connection;
@@ -70,6 +72,20 @@ fn read(path: &Path) -> Vec<Row> {
     }
 }
 
+/// The CSV of a file that no node has open, and its warnings.
+fn export_text(path: &Path) -> Result<(String, Vec<String>), String> {
+    let query = ExportQuery { properties: true, ..ExportQuery::default() };
+    let (request, output) =
+        (ExportRequest::new(path.to_owned(), &query, UNIX_EPOCH).unwrap(), path.with_file_name("export.csv"));
+    let warnings = export::run(&request, Some(&output)).map_err(|error| error.to_string())?;
+    Ok((fs::read_to_string(output).unwrap(), warnings))
+}
+
+/// The number of seeds for a test, which `ci/full` raises.
+fn seeds(short: u64, full: u64) -> u64 {
+    if std::env::var("QUORATE_CAMPAIGN").is_ok_and(|length| length == "full") { full } else { short }
+}
+
 fn covers(gaps: &[ArchiveGap], row: &Row) -> bool {
     gaps.iter().any(|gap| gap.overlap_ms(row.arrived_ms, row.arrived_ms + 1) > 0)
 }
@@ -127,8 +143,9 @@ fn the_executor_conforms_to_the_contract_of_a_store() {
 fn a_read_needs_the_file_that_the_writer_has_open() {
     let dir = tempfile::tempdir().unwrap();
     let (mut store, other) = (TestedExecutor::new(dir.path()), dir.path().join("other.db"));
-    let (data_set, budget) = (DATA_SET.to_owned(), BudgetRule::UNLIMITED);
-    let request = OpenRequest { data_set, create: true, is_damaged: false, now_ms: NOW_MS, budget };
+    let data_set = DATA_SET.to_owned();
+    let request =
+        OpenRequest { data_set, create: true, is_damaged: false, now_ms: NOW_MS, may_compress: true };
     let page = || StoreJob::Read(ReadJob::Page(RowRange::ALL));
     assert_eq!(store.run(page()), Err(StoreError::Closed));
     store.run(StoreJob::Open(request.clone())).unwrap();
@@ -161,10 +178,10 @@ fn a_query_reports_a_gap_that_is_filled_while_it_runs() {
     assert!(warnings.contains(&warning), "{warnings:?}");
 
     set_gaps(vec![gap]);
-    let (view, download) = (ArchiveReader::open(&path).unwrap(), dir.path().join("download.db"));
-    let copied = view.copy_to(&download, RowRange::ALL, &fill_and_select, (u64::MAX, &|| true)).unwrap();
-    assert_eq!(ArchiveReader::open(&download).unwrap().gaps().unwrap(), [gap]);
-    assert_eq!(export::selection_warnings(&request, &|_| true, &copied).unwrap(), [warning]);
+    let download = dir.path().join("download.db");
+    let warnings = export::copy_archive(&request, (true, &fill_and_select), &download, (u64::MAX, &|| true));
+    assert_eq!(ArchiveReader::open(&download).unwrap().state().unwrap().gaps, [gap]);
+    assert_eq!(warnings.unwrap(), [warning]);
 }
 
 #[test]
@@ -248,46 +265,6 @@ fn a_shorter_retention_is_counted_exactly_and_spares_the_rows_that_a_second_poli
 }
 
 #[test]
-fn damage_to_any_page_costs_no_row_without_a_gap() {
-    let dir = tempfile::tempdir().unwrap();
-    let (original, all) = (dir.path().join("original.db"), rows(600, 60));
-    let mut store = open(&original);
-    store.insert(&all, false).unwrap();
-    drop(store);
-    let (bytes, mut kept_rows) = (fs::read(&original).unwrap(), Vec::new());
-    for (page, range) in (0..bytes.len() / 4_096).flat_map(|page| [(page, 0..4_096), (page, 4_000..4_001)]) {
-        let (path, mut damaged) = (dir.path().join(format!("{page}-{}.db", range.start)), bytes.clone());
-        damaged[page * 4_096..][range].iter_mut().for_each(|byte| *byte ^= 0x11);
-        fs::write(&path, damaged).unwrap();
-        let (mut imported, source) = (Vec::new(), ImportSource::open(&path));
-        let import = source.and_then(|it| {
-            it.read(&mut |rows| {
-                imported.extend(rows);
-                Ok(())
-            })
-        });
-        if let Ok(ImportedFile { warnings, coverage: Some((_, coverage)) }) = import {
-            assert!(imported.iter().all(|row| *row == all[row.id as usize]), "page {page}");
-            let mut missing = all.iter().filter(|row| !imported.contains(row));
-            assert!(missing.all(|row| covers(&coverage.gaps, row) && !warnings.is_empty()), "page {page}");
-        }
-        if let Err(error) = scrub(&path) {
-            assert!(matches!(error, FileError::Damaged(_)), "page {page}: {error}");
-            set_aside(&path).unwrap();
-        }
-        let store = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
-        let (kept, mut gaps) = (read(&path), store.state().gaps.clone());
-        // A copy vouches only for the time before its last barrier.
-        gaps.push(ArchiveGap::open(store.state().synced_ms, LATEST_MS, GapReason::NoCopy));
-        assert!(kept.iter().all(|row| *row == all[row.id as usize]), "page {page}: a row has changed");
-        assert!(all.iter().all(|row| kept.contains(row) || covers(&gaps, row)), "page {page}");
-        kept_rows.push(kept.len());
-    }
-    kept_rows.sort_unstable();
-    assert!(kept_rows[0] < all.len() && kept_rows[kept_rows.len() / 4] > all.len() * 9 / 10, "{kept_rows:?}");
-}
-
-#[test]
 fn staged_rows_are_merged_after_a_restart_without_new_readings() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("copy.db");
@@ -307,7 +284,8 @@ fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
     drop(store);
 
     set_aside(&path).unwrap();
-    let store = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
+    let mut store = open_or_salvage(&path, (SyncMode::Simulated, false), &|_| u64::MAX, NOW_MS).unwrap();
+    store.merge().unwrap();
     let gaps = &store.state().gaps;
     assert!(covers(gaps, &all[4]) && gaps.iter().all(|gap| gap.reason == GapReason::Damaged), "{gaps:?}");
     assert_eq!(read(&path).len(), 48, "only the damaged row is lost");
@@ -317,8 +295,8 @@ fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
 fn a_newer_file_is_refused_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("copy.db");
-    open(&path).connection.pragma_update(None, "user_version", 2).unwrap();
+    open(&path).connection.pragma_update(None, "user_version", 3).unwrap();
     let before = fs::read(&path).unwrap();
-    let error = open_or_salvage(&path, SyncMode::Simulated, &|_| u64::MAX, NOW_MS).err().unwrap();
+    let error = open_or_salvage(&path, (SyncMode::Simulated, false), &|_| u64::MAX, NOW_MS).err().unwrap();
     assert!(error.to_string().contains("upgrade Quorate") && fs::read(&path).unwrap() == before, "{error}");
 }

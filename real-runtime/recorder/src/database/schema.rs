@@ -2,8 +2,7 @@
 //!
 //! `docs/reference/recorder.md` documents them for users.
 
-use crate::archive::schema as archive;
-use crate::sqlite_files::read_header;
+use crate::sqlite_files::{ARCHIVE_APPLICATION_ID, read_header};
 use rusqlite::{Connection, ErrorCode};
 
 /// `PRAGMA application_id`: "QREC" in ASCII.
@@ -86,10 +85,8 @@ pub(crate) fn check(connection: &Connection) -> Result<SchemaState, SchemaError>
     match read_header(connection) {
         Ok((0, 0, 0)) => Ok(SchemaState::Empty),
         Ok((APPLICATION_ID, VERSION, _)) => Ok(SchemaState::Current),
-        Ok((archive::APPLICATION_ID, archive::VERSION, _)) => Err(SchemaError::Archive),
-        Ok((APPLICATION_ID | archive::APPLICATION_ID, version, _)) if version > VERSION => {
-            Err(SchemaError::Newer(version))
-        }
+        Ok((ARCHIVE_APPLICATION_ID, _, _)) => Err(SchemaError::Archive),
+        Ok((APPLICATION_ID, version, _)) if version > VERSION => Err(SchemaError::Newer(version)),
         Ok(_) => Err(SchemaError::Foreign),
         Err(error) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => Err(SchemaError::Foreign),
         Err(error) => Err(error.into()),

@@ -1,8 +1,10 @@
 //! The errors of an export, and their remedies.
 
+use crate::archive::FileError;
 use crate::database::schema::SchemaError;
+use crate::sqlite_files::is_interrupted_write;
 use quorate_common::error::Failure;
-use rusqlite::{ErrorCode, ffi};
+use rusqlite::ErrorCode;
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
@@ -21,8 +23,9 @@ pub(super) enum ExportError {
     /// An arrival time is outside the calendar.
     InvalidTime(i64),
     UnorderedIndex,
-    /// A message of an archive does not match its checksum.
-    WrongChecksum,
+    Archive(FileError),
+    /// The export needs an archive, but the file is a recorder's database.
+    NotArchive,
     /// The database's name no longer refers to the file that was opened.
     Moved,
     /// The output file cannot be created.
@@ -52,16 +55,16 @@ impl ExportError {
 
     /// The failure of an export from a running node's copy, which the node repairs itself.
     pub(super) fn into_node_failure(self) -> Failure {
-        let problem = match self {
-            ExportError::WrongChecksum => "a reading does not match its checksum".to_owned(),
-            ExportError::UnorderedIndex => "its readings are out of order".to_owned(),
-            ExportError::Database(error) => error.to_string(),
+        Failure::run(match self {
+            ExportError::Archive(FileError::OverBudget) => {
+                "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV".to_owned()
+            }
+            ExportError::Archive(error) => format!(
+                "cannot read this copy of the archive: {error}; the node now checks and repairs its file, so try again \
+                 later"
+            ),
             error => return error.into_failure(Path::new("the archive"), &"the client"),
-        };
-        Failure::run(format!(
-            "cannot read this copy of the archive: {problem}; the node now checks and repairs its file, so try \
-             again later, or use another node"
-        ))
+        })
     }
 
     pub(super) fn into_failure(self, database: &Path, output: &dyn Display) -> Failure {
@@ -80,15 +83,22 @@ impl ExportError {
                 format!("{error}; {ACCESS}")
             }
             ExportError::Open(error) => {
-                format!("{error}; the first argument must be the file that `quorate recorder` writes")
+                format!("{error}; the first argument must be the file that `quorate recorder` writes, or an archive's file")
             }
             ExportError::UnorderedIndex => format!("its index is damaged; {REPAIR}"),
-            ExportError::WrongChecksum => {
-                "a reading does not match its checksum; use another copy, or save the intact readings with \
-                 `quorate archive import`"
+            ExportError::Archive(error @ FileError::Damaged(_)) => {
+                format!("{error}; use another copy, or save the intact readings with `quorate archive import`")
+            }
+            ExportError::Archive(error) => error.to_string(),
+            ExportError::NotArchive => {
+                "only an archive can become a .db file; choose a name that ends in .csv, .json or .jsonl, or copy the \
+                 database with `quorate recorder DATABASE --copy-to FILE`"
                     .to_owned()
             }
-            ExportError::Empty => "the file is empty; start `quorate recorder` with it first".to_owned(),
+            ExportError::Database(SchemaError::Foreign) => {
+                "this is not a database of `quorate recorder`, or an archive's file; choose another file".to_owned()
+            }
+            ExportError::Empty => "the file is empty; start `quorate recorder` with it first, or use another copy of an archive".to_owned(),
             ExportError::Database(SchemaError::Sqlite(error)) => format!("{error}; {}", remedy(&error)),
             ExportError::Database(error) => error.to_string(),
             ExportError::InvalidTime(ms) => {
@@ -104,10 +114,8 @@ impl ExportError {
 }
 
 fn remedy(error: &rusqlite::Error) -> &'static str {
-    let is_interrupted =
-        error.sqlite_error().is_some_and(|error| error.extended_code.get() == ffi::SQLITE_READONLY_ROLLBACK);
     match error.sqlite_error_code() {
-        _ if is_interrupted => {
+        _ if is_interrupted_write(error) => {
             "a crash has interrupted a write; keep the -journal file, and start the recorder or query the \
              database once with sqlite3, which undoes that write"
         }

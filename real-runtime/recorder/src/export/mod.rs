@@ -44,7 +44,8 @@ pub use time::{
 };
 pub use warnings::describe_gap;
 
-use broker_core::internal::archive::{ArchiveGap, Row};
+use crate::archive::ArchiveReader;
+use broker_core::internal::archive::{CopyState, LATEST_MS, Row, RowRange};
 use destination::ExportDestination;
 use discovery::ColumnDiscovery;
 use error::ExportError;
@@ -57,7 +58,6 @@ use scan::MessageSelection;
 use std::io::{self, Write};
 use std::path::Path;
 use table::TableWriter;
-use warnings::StoredGap;
 
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 ///
@@ -68,9 +68,7 @@ pub fn run(request: &ExportRequest, output: Option<&Path>) -> Result<Vec<String>
     // An existing output file is replaced only after the database has proved readable.
     let result = PreparedExport::prepare(request).and_then(|mut export| {
         let (mut output, is_terminal) = destination.open().map_err(ExportError::Create)?;
-        let mut warnings = export.write(&mut output, is_terminal)?;
-        warnings.extend(warnings::staged(&export.reader)?);
-        Ok(warnings)
+        export.write(&mut output, is_terminal)
     });
     match result {
         Err(ExportError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Vec::new()),
@@ -94,19 +92,30 @@ pub fn run_in_node(
     result.map_err(ExportError::into_node_failure)
 }
 
-/// The warnings for a copy of the selected rows of an archive that this process is writing: the gaps of the
-/// archive and the `copied_gaps`, and the filters that match no topic that `is_visible`.
+/// Writes the selected readings of an archive to the new SQLite file `target`, which has no blocks. Returns warnings.
+/// The archive `is_own` if this process is writing it. See [`ArchiveReader::copy_to`] for the `limits`.
 ///
 /// # Errors
-/// If the file cannot be read.
-pub fn selection_warnings(
+/// If a file cannot be used, or a limit is reached.
+pub fn copy_archive(
     request: &ExportRequest,
-    is_visible: &dyn Fn(&str) -> bool,
-    copied_gaps: &[ArchiveGap],
+    (is_own, is_visible): (bool, &dyn Fn(&str) -> bool),
+    target: &Path,
+    limits: (u64, &dyn Fn() -> bool),
 ) -> Result<Vec<String>, Failure> {
-    let copied_gaps =
-        Vec::from_iter(copied_gaps.iter().filter(|gap| gap.is_reported()).map(warnings::stored_gap));
-    let warnings = DbReader::open_own(&request.database).and_then(|reader| {
+    let path = &request.database;
+    let copy = || {
+        let reader = if is_own { DbReader::open_own(path) } else { DbReader::open(path) }?;
+        if !reader.is_archive {
+            return Err(ExportError::NotArchive);
+        }
+        let TimeRange { since_ms, until_ms } = request.range;
+        let range =
+            RowRange { since_ms: since_ms.max(0), until_ms: until_ms.min(LATEST_MS + 1), after: None };
+        let is_selected = |topic: &str| is_visible(topic) && request.selects(topic);
+        let view = if is_own { ArchiveReader::open_own(path) } else { ArchiveReader::open(path) };
+        let gaps = view.and_then(|view| view.copy_to(target, range, &is_selected, limits));
+        let gaps = gaps.map_err(ExportError::Archive)?;
         let selection = MessageSelection::find(
             &reader,
             &request.filters,
@@ -114,9 +123,11 @@ pub fn selection_warnings(
             request.range,
             is_visible,
         )?;
-        warnings::of_selection(&reader, &selection, &copied_gaps, &request.layout.zone)
-    });
-    warnings.map_err(ExportError::into_node_failure)
+        warnings::of_selection(&reader, &selection, &gaps, &request.layout.zone)
+    };
+    copy().map_err(|error| {
+        if is_own { error.into_node_failure() } else { error.into_failure(path, &target.display()) }
+    })
 }
 
 /// Refuses an `output` that is a database, or part of one. `None` is standard output.
@@ -127,9 +138,9 @@ pub fn check_output(output: Option<&Path>) -> Result<(), Failure> {
     ExportDestination::check(output, Path::new("")).map(drop)
 }
 
-/// Whether the file at `path` is an archive, or else a recorder's database.
-pub(crate) fn is_archive(path: &Path) -> Result<bool, Failure> {
-    DbReader::open(path).map(|reader| reader.is_archive).map_err(|error| error.into_import_failure(path))
+/// Fails unless the file at `path` is a recorder's database or an archive.
+pub(crate) fn check_importable(path: &Path) -> Result<(), Failure> {
+    DbReader::open(path).map(drop).map_err(|error| error.into_import_failure(path))
 }
 
 /// Passes all messages of a recorder's database to `visit`, topic by topic and without their `id`. Returns warnings.
@@ -144,7 +155,8 @@ pub(crate) fn scan_file(
             let topic = bytestring::ByteString::from(&*topic.name);
             selection.scan_topics(&reader, index..index + 1, &mut |message| {
                 let scan::Message { arrived_ms, qos, retain, .. } = *message;
-                let (properties, payload) = (message.properties.clone(), message.payload.clone().into());
+                let (properties, payload) =
+                    (message.properties.map(str::to_owned), message.payload.to_vec().into());
                 visit(Row { topic: topic.clone(), arrived_ms, id: 0, qos, retain, properties, payload })
                     .map_err(ExportError::Consumer)
             })?;
@@ -159,8 +171,8 @@ pub(crate) fn scan_file(
 struct PreparedExport<'a> {
     request: &'a ExportRequest,
     reader: DbReader,
-    /// The gaps from before the first message was read.
-    gaps_before: Vec<StoredGap>,
+    /// The state of an archive before the first message was read.
+    state_before: CopyState,
     selection: MessageSelection,
     rows: RowBuilder<'a>,
 }
@@ -175,7 +187,7 @@ impl<'a> PreparedExport<'a> {
         reader: DbReader,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
-        let gaps_before = warnings::gaps_before(&reader, request.range)?;
+        let state_before = warnings::archive_state(&reader)?;
         let selection = MessageSelection::find(
             &reader,
             &request.filters,
@@ -190,28 +202,26 @@ impl<'a> PreparedExport<'a> {
                 let mut discovery =
                     ColumnDiscovery::new(topics, matches!(request.fields, FieldSelection::AllWithElements));
                 let mut decoder = PayloadDecoder::new(&reader, &selection);
-                selection.scan(&reader, &mut |message| {
-                    if let Some(json) = payload::json(&decoder.decode(message)?.cell()) {
-                        discovery.add(message.topic_index, &json);
-                    }
+                selection.scan_unordered(&reader, &mut |message| {
+                    discovery.add(message.topic_index, &decoder.decode(message)?);
                     Ok(())
                 })?;
                 (!discovery.is_complete(), discovery.into_columns())
             }
         };
         let rows = RowBuilder::new(&request.layout, &request.fields, columns, has_omitted_fields, topics);
-        Ok(PreparedExport { request, reader, gaps_before, selection, rows })
+        Ok(PreparedExport { request, reader, state_before, selection, rows })
     }
 
     fn write(&mut self, output: &mut dyn Write, is_terminal: bool) -> Result<Vec<String>, ExportError> {
-        let PreparedExport { request, reader, gaps_before, selection, rows } = self;
+        let PreparedExport { request, reader, state_before, selection, rows } = self;
         let zone = &request.layout.zone;
         let mut table = TableWriter::start(output, &request.layout, rows.columns.names(), is_terminal)?;
         let mut decoder = PayloadDecoder::new(reader, selection);
         let outcome = selection
             .scan(reader, &mut |message| rows.write(message, &decoder.decode(message)?, &mut table))?;
         table.finish()?;
-        let mut warnings = warnings::collect(reader, selection, gaps_before, outcome, &rows.columns, zone)?;
+        let mut warnings = warnings::collect(reader, selection, state_before, outcome, &rows.columns, zone)?;
         warnings.extend(rows.findings.warnings(rows.columns.names(), selection, zone));
         Ok(warnings)
     }

@@ -5,18 +5,18 @@ use super::fields::{FieldColumns, walk};
 use super::time::TimeRange;
 use super::{payload, senml};
 use crate::archive::gap_union::union;
+use crate::archive::readings::KeyRange;
+use crate::archive::tables::Topic;
 use crate::archive::{ArchiveReader, FileError};
 use quorate_common::admin_types::archive::{Plot, PlotPoint, PlotQuery};
-use rusqlite::OptionalExtension as _;
 use std::borrow::Cow;
-use std::ops::ControlFlow;
+use std::collections::VecDeque;
+use std::ops::{ControlFlow, Range};
 
 const STEPS_DEFAULT: u16 = 1_000;
 const STEPS_MAX: u16 = 4_000;
-/// The number of readings in one transaction.
-const SCAN_ROWS: usize = 8_192;
 /// The fields are those of this many readings.
-const SAMPLED_READINGS: i64 = 16;
+const SAMPLED_READINGS: usize = 16;
 const FIELDS_MAX: usize = 200;
 const UNIT_CHARS_MAX: usize = 12;
 
@@ -46,10 +46,11 @@ fn read_points(
     range: TimeRange,
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<Plot, FileError> {
-    let extent = "SELECT id, (SELECT min(arrived_ms) FROM messages WHERE topic_id = topics.id),
-        (SELECT max(arrived_ms) FROM messages WHERE topic_id = topics.id) FROM topics WHERE name = ?";
-    let extent = view.connection.query_row(extent, [&query.topic], |row| row.try_into()).optional()?;
-    let (topic, first_ms, last_ms): (i64, Option<i64>, Option<i64>) = extent.unwrap_or_default();
+    let topics = view.read(|tables| tables.topics())?;
+    let topic =
+        topics.iter().find(|(_, name)| *name == query.topic).map(|(id, name)| Topic { id: *id, name });
+    let period = topic.map(|topic| view.read(|tables| tables.period(topic))).transpose()?.flatten();
+    let (first_ms, last_ms) = period.unzip();
     let since_ms = if range.since_ms == i64::MIN { first_ms.unwrap_or(0) } else { range.since_ms };
     let until_ms = if range.until_ms == i64::MAX { last_ms.unwrap_or(0) + 1 } else { range.until_ms };
     let until_ms = until_ms.max(since_ms + 1);
@@ -57,38 +58,46 @@ fn read_points(
     let mut plot =
         Plot { since_ms, until_ms, step_ms: (until_ms - since_ms + steps - 1) / steps, ..Plot::default() };
 
-    let mut latest = view.connection.prepare(
-        "SELECT payload FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?
-         ORDER BY arrived_ms DESC LIMIT ?",
-    )?;
-    for payload in
-        latest.query_map([topic, since_ms, until_ms, SAMPLED_READINGS], |row| row.get::<_, Vec<u8>>(0))?
-    {
-        add_fields(&payload?, &mut plot.fields);
+    let Some((topic, (first_ms, last_ms))) = topic.zip(period) else { return Ok(plot) };
+    let period = since_ms.max(first_ms)..until_ms.min(last_ms + 1);
+    for payload in latest_payloads(view, topic, period.clone())?.iter().rev() {
+        add_fields(payload, &mut plot.fields);
     }
 
     let Some(field) = &query.field else { return Ok(plot) };
-    let mut column = FieldColumns::named(std::slice::from_ref(field));
-    let (name, mut after, mut skipped) = (query.topic.as_str().into(), (since_ms, i64::MIN), 0_u64);
-    while is_wanted() {
-        let (start, mut rows) = (after, 0);
-        view.scan((topic, &name), start, until_ms, &mut |row| {
-            (after, rows) = ((row.arrived_ms, row.id), rows + 1);
-            match value(&row.payload, field, &mut column) {
-                Some(value) => add_value(&mut plot, row.arrived_ms, value),
-                None => skipped += 1,
-            }
-            if rows < SCAN_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        if rows < SCAN_ROWS {
-            break;
+    let (mut column, mut skipped) = (FieldColumns::named(std::slice::from_ref(field)), 0_u64);
+    view.scan(topic, KeyRange::of(period), &mut |reading| {
+        match value(reading.payload, field, &mut column) {
+            Some(value) => add_value(&mut plot, reading.key.0, value),
+            None => skipped += 1,
         }
-    }
+        if is_wanted() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
     plot.warnings.extend((skipped > 0).then(|| match skipped {
         1 => "1 reading has no number in this field".to_owned(),
         _ => format!("{skipped} readings have no number in this field"),
     }));
     Ok(plot)
+}
+
+/// The last few payloads of `period`. A topic can only be read forwards, so this reads ever earlier parts.
+fn latest_payloads(
+    view: &ArchiveReader,
+    topic: Topic<'_>,
+    period: Range<i64>,
+) -> Result<VecDeque<Vec<u8>>, FileError> {
+    let (mut latest, mut end_ms, mut length_ms) = (VecDeque::new(), period.end, 1_000);
+    while latest.len() < SAMPLED_READINGS && end_ms > period.start {
+        let (start_ms, mut found) = (period.start.max(end_ms - length_ms), VecDeque::new());
+        view.scan(topic, KeyRange::of(start_ms..end_ms), &mut |reading| {
+            found.push_back(reading.payload.to_vec());
+            found.drain(..(found.len() + latest.len()).saturating_sub(SAMPLED_READINGS));
+            ControlFlow::Continue(())
+        })?;
+        found.append(&mut latest);
+        (latest, end_ms, length_ms) = (found, start_ms, 2 * length_ms);
+    }
+    Ok(latest)
 }
 
 fn add_value(plot: &mut Plot, time_ms: i64, value: f64) {

@@ -1,55 +1,24 @@
-//! Read-only access to a database, whether or not a recorder is using it.
-//!
-//! In WAL mode, SQLite's readers create the `-wal` and `-shm` files if they are missing. That fails in a
-//! read-only directory, and elsewhere it leaves files of the wrong user, which the recorder cannot write. A
-//! database that lacks one of them has no writer, and is opened in a mode that creates neither. Such a
-//! connection takes no locks, so each transaction is validated afterwards, and repeated if a writer has appeared.
-//!
-//! With a rollback journal, readers need no further files. They block the writer during each transaction.
+//! The transactions of an export, on a recorder's database or an archive's file.
 
 use super::error::ExportError;
+use crate::archive::FileError;
+use crate::archive::tables::{Tables, check_schema};
 use crate::database::check_has_log;
-use crate::database::schema::{self, SchemaError, SchemaState};
-use crate::sqlite_files::with_suffix;
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags};
+use crate::database::schema::{self, SchemaState};
+use crate::read_only::{self, ReadConnection};
+use rusqlite::Connection;
 use std::cell::RefCell;
-use std::fs::{self, File, Metadata};
-use std::io;
-use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
-
-/// How long to wait for a writer's exclusive lock to end.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The offset of the "read version" in SQLite's file header, and its value with a rollback journal.
-const READ_VERSION_OFFSET: u64 = 19;
-const READ_VERSION_ROLLBACK: u8 = 1;
-
-/// The size and modification time of a file.
-type FileSizeAndMtime = (u64, SystemTime);
-
-/// The files of a database that no program has open in WAL mode.
-#[derive(PartialEq, Eq)]
-struct ClosedDatabaseState {
-    database: FileSizeAndMtime,
-    /// The WAL, unless it is missing or empty.
-    wal: Option<FileSizeAndMtime>,
-}
+use std::{fs, io};
 
 pub(super) struct DbReader {
     path: PathBuf,
     inode: u64,
     access: RefCell<ReadConnection>,
     pub(super) is_archive: bool,
-}
-
-struct ReadConnection {
-    connection: Connection,
-    /// Set if the connection takes no locks.
-    idle_state: Option<ClosedDatabaseState>,
+    /// Whether this process is writing the file.
+    pub(super) is_own: bool,
 }
 
 impl DbReader {
@@ -60,31 +29,26 @@ impl DbReader {
         if !metadata.is_file() {
             return Err(ExportError::Open(io::Error::other("it is not a regular file")));
         }
-        DbReader {
-            access: ReadConnection::connect(&path)?.into(),
-            inode: metadata.ino(),
-            path,
-            is_archive: false,
-        }
-        .identify()
+        let access = ReadConnection::connect(&path, ExportError::Open)?.into();
+        let is_archive = read_only::is_archive(&path).map_err(ExportError::Open)?;
+        DbReader { access, inode: metadata.ino(), path, is_archive, is_own: false }.check()
     }
 
-    /// Opens a file that this process is writing. Only SQLite may open that, because closing any descriptor would
-    /// release the writer's locks.
+    /// Opens the archive that this process is writing.
     pub(super) fn open_own(path: &Path) -> Result<Self, ExportError> {
         let inode = fs::metadata(path).map_err(ExportError::Open)?.ino();
-        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let access =
-            ReadConnection { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
-        DbReader { access: access.into(), inode, path: path.to_owned(), is_archive: false }.identify()
+        let access = ReadConnection::connect_own(path)?.into();
+        DbReader { access, inode, path: path.to_owned(), is_archive: true, is_own: true }.check()
     }
 
-    fn identify(self) -> Result<Self, ExportError> {
-        match self.read(|connection| Ok(schema::check(connection)))? {
-            Ok(SchemaState::Empty) => Err(ExportError::Empty),
-            Ok(SchemaState::Current) => Ok(self),
-            Err(SchemaError::Archive) => Ok(DbReader { is_archive: true, ..self }),
-            Err(error) => Err(ExportError::Database(error)),
+    fn check(self) -> Result<Self, ExportError> {
+        if self.is_archive {
+            self.read(|connection| Ok(check_schema(connection)))?.map_err(ExportError::Archive)?;
+            return Ok(self);
+        }
+        match self.read(|connection| Ok(schema::check(connection)))?.map_err(ExportError::Database)? {
+            SchemaState::Empty => Err(ExportError::Empty),
+            SchemaState::Current => Ok(self),
         }
     }
 
@@ -110,61 +74,18 @@ impl DbReader {
             if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.ino() == self.inode) {
                 return Err(ExportError::Moved);
             }
-            if access.idle_state.is_none()
-                || access.idle_state == idle_state(&self.path).map_err(ExportError::Open)?
-            {
+            if !access.is_outdated(&self.path).map_err(ExportError::Open)? {
                 return Ok(result?);
             }
-            *access = ReadConnection::connect(&self.path)?;
+            *access = ReadConnection::connect(&self.path, ExportError::Open)?;
         }
     }
-}
 
-impl ReadConnection {
-    fn connect(path: &Path) -> Result<Self, ExportError> {
-        // This also reports why the file cannot be opened, which SQLite does not.
-        let has_rollback_journal = has_rollback_journal(path).map_err(ExportError::Open)?;
-        let idle_state = idle_state(path).map_err(ExportError::Open)?.filter(|_| !has_rollback_journal);
-        let has_wal_without_index = idle_state.as_ref().is_some_and(|state| state.wal.is_some());
-        let parameter = match idle_state {
-            Some(_) if has_wal_without_index => "vfs=unix-none",
-            Some(_) => "immutable=1",
-            None => "immutable=0",
-        };
-        let name = percent_encode(path.as_os_str().as_bytes(), NON_ALPHANUMERIC);
-        let connection = Connection::open_with_flags(
-            format!("file:{name}?{parameter}"),
-            OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX,
-        )?;
-        connection.busy_timeout(LOCK_TIMEOUT)?;
-        if has_wal_without_index {
-            // In this locking mode, SQLite builds the index in memory. It then regards itself as the WAL's only
-            // user, and would try to checkpoint and delete it at the end.
-            connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-            connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
-        }
-        Ok(ReadConnection { connection, idle_state })
+    /// Like [`DbReader::read`], for an archive.
+    pub(super) fn read_archive<T>(
+        &self,
+        query: impl Fn(Tables<'_>) -> Result<T, FileError>,
+    ) -> Result<T, ExportError> {
+        self.read(|connection| Ok(Tables::of(connection).and_then(&query)))?.map_err(ExportError::Archive)
     }
-}
-
-fn has_rollback_journal(path: &Path) -> io::Result<bool> {
-    let mut version = [0];
-    File::open(path)?.read_at(&mut version, READ_VERSION_OFFSET)?;
-    Ok(version == [READ_VERSION_ROLLBACK])
-}
-
-fn idle_state(path: &Path) -> io::Result<Option<ClosedDatabaseState>> {
-    let state = |metadata: Metadata| metadata.modified().map(|time| (metadata.len(), time));
-    // The order matters: a writer changes the database before it removes its journal.
-    let wal = match fs::metadata(with_suffix(path, "-wal")) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        metadata => Some(state(metadata?)?),
-    };
-    if wal.is_some() && with_suffix(path, "-shm").exists() || with_suffix(path, "-journal").exists() {
-        return Ok(None);
-    }
-    Ok(Some(ClosedDatabaseState {
-        database: state(fs::metadata(path)?)?,
-        wal: wal.filter(|(len, _)| *len > 0),
-    }))
 }

@@ -62,8 +62,10 @@ impl ExportRequest {
     }
 
     /// Whether the filters and the exceptions select `topic`.
-    pub fn selects(&self, topic: &TopicName) -> bool {
-        let matches = |filter: &TopicFilter| filter.matches(topic);
+    pub(super) fn selects(&self, topic: &str) -> bool {
+        // An imported topic can be invalid. No filter matches it.
+        let topic = TopicName::parse(topic.into()).ok();
+        let matches = |filter: &TopicFilter| topic.as_ref().is_some_and(|topic| filter.matches(topic));
         (self.filters.is_empty() || self.filters.iter().any(matches)) && !self.exceptions.iter().any(matches)
     }
 }

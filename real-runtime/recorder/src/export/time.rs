@@ -43,7 +43,7 @@ impl TimeRange {
         let until_ms = until.map_or(Ok(i64::MAX), |text| parse("--until", text))?;
         if since_ms >= until_ms {
             return Err(Failure::usage(format!(
-                "--since ({}) must be earlier than --until ({}); to export one day, give the next day \
+                "--since ({}) must be earlier than --until ({}); to select one day, give the next day \
                  as --until",
                 describe(since_ms, zone),
                 describe(until_ms, zone)

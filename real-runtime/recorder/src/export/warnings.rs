@@ -3,27 +3,30 @@
 use super::error::ExportError;
 use super::fields::FieldColumns;
 use super::reader::DbReader;
-use super::scan::{MessageSelection, ScanOutcome, period};
+use super::scan::{MessageSelection, ScanOutcome};
 use super::time::{TimeRange, describe};
-use crate::archive::gap_union::union_by_key;
+use crate::archive::gap_union::union;
+use broker_core::internal::archive::{CopyState, HOUR_MS};
 use jiff::tz::TimeZone;
-use quorate_common::admin_types::archive::{ArchiveGap, GapReason};
+use quorate_common::admin_types::archive::ArchiveGap;
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
 use rusqlite::{Connection, OptionalExtension as _};
 
-/// A row of `gaps`: its start, its end and its reason.
-pub(super) type StoredGap = (i64, i64, String);
-
 pub(super) fn collect(
     reader: &DbReader,
     selection: &MessageSelection,
-    gaps_before: &[StoredGap],
+    state_before: &CopyState,
     outcome: ScanOutcome,
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = of_selection(reader, selection, gaps_before, zone)?;
+    let mut warnings = of_selection(reader, selection, &state_before.gaps, zone)?;
+    if archive_state(reader)?.deleted != state_before.deleted {
+        warnings.push(
+            "`quorate archive delete` ran during the export, which may have some of its readings".to_owned(),
+        );
+    }
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the retention".to_owned(),
@@ -43,11 +46,14 @@ pub(super) fn collect(
 pub(super) fn of_selection(
     reader: &DbReader,
     selection: &MessageSelection,
-    gaps_before: &[StoredGap],
+    gaps_before: &[ArchiveGap],
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
     let mut warnings = gaps(reader, selection.range, gaps_before, zone)?;
     warnings.extend(reader.missing_log()?);
+    if reader.is_archive && !reader.is_own {
+        warnings.extend(of_archive_file(reader, selection.range, zone)?);
+    }
     warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
     warnings.extend(selection.unused_exceptions.iter().map(|filter| {
         format!(
@@ -58,12 +64,26 @@ pub(super) fn of_selection(
     Ok(warnings)
 }
 
-/// The warning for a node's own file, whose latest messages only the node can export.
-pub(super) fn staged(reader: &DbReader) -> Result<Option<String>, ExportError> {
-    let has_staged =
-        reader.is_archive && reader.read(|it| it.prepare("SELECT 1 FROM staging")?.exists([]))?;
-    Ok(has_staged
-        .then(|| "the last minutes are missing; omit the file, to export through its node".to_owned()))
+/// The readings that a file may lack beyond its gaps, without a node that confirms and scrubs it.
+fn of_archive_file(reader: &DbReader, range: TimeRange, zone: &TimeZone) -> Result<Vec<String>, ExportError> {
+    let state = archive_state(reader)?;
+    let mut warnings = Vec::new();
+    if state.is_unfinished() {
+        warnings
+            .push("this copy of the archive was never completed, so any reading may be missing".to_owned());
+    } else if state.data_set.is_some() && state.synced_ms < range.until_ms {
+        let time = describe(state.synced_ms, zone);
+        warnings.push(format!(
+            "this copy of the archive is complete up to {time}; later readings may be missing"
+        ));
+    }
+    // In schema 1, only the counts of all topics show that some rows are missing.
+    let hours = range.since_ms.max(0) / HOUR_MS..range.until_ms / HOUR_MS + 1;
+    let damage = reader.read_archive(|tables| {
+        Ok(if tables.has_rows_of_schema_1()? { tables.verify(hours.clone()).err() } else { None })
+    })?;
+    warnings.extend(damage.map(|error| format!("{error}, so readings may be missing; use another copy")));
+    Ok(warnings)
 }
 
 fn describe_unmatched(filter: &str) -> String {
@@ -71,55 +91,50 @@ fn describe_unmatched(filter: &str) -> String {
     format!("no recorded topic matches the filter {filter:?}{hint}")
 }
 
-/// The gaps in `range` that can disappear during an export. Only an archive fills its gaps.
-pub(super) fn gaps_before(reader: &DbReader, range: TimeRange) -> Result<Vec<StoredGap>, ExportError> {
-    if reader.is_archive { reader.read(|connection| read_gaps(connection, range)) } else { Ok(Vec::new()) }
+/// The state of an archive. For a recorder's database, it is empty.
+pub(super) fn archive_state(reader: &DbReader) -> Result<CopyState, ExportError> {
+    if reader.is_archive { reader.read_archive(|tables| tables.state()) } else { Ok(CopyState::default()) }
 }
 
 /// Describes each gap that overlaps `range`, and those that an archive had `before` its rows were read.
 pub(super) fn gaps(
     reader: &DbReader,
     range: TimeRange,
-    before: &[StoredGap],
+    before: &[ArchiveGap],
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
+    if reader.is_archive {
+        let mut gaps = union(before.to_vec(), archive_state(reader)?.gaps);
+        gaps.retain(|gap| gap.is_reported() && gap.to_ms >= range.since_ms && gap.from_ms < range.until_ms);
+        return Ok(gaps.iter().map(|gap| describe_gap(gap, zone)).collect());
+    }
     reader.read(|connection| {
-        if !reader.is_archive && !connection.table_exists(None, "gaps")? {
+        if !connection.table_exists(None, "gaps")? {
             return Ok(vec![
                 "the table `gaps` was dropped, so missing messages cannot be reported".to_owned(),
             ]);
         }
-        let mut gaps = read_gaps(connection, range)?;
-        if reader.is_archive {
-            gaps = union_by_key(before.to_vec(), gaps, StoredGap::clone);
-        }
-        Ok(gaps.iter().map(|gap| gap_warning(gap, reader.is_archive, zone)).collect())
+        // A wrong clock can reverse a gap's times.
+        let mut statement = connection.prepare(
+            "SELECT min(from_ms, to_ms) AS first, max(from_ms, to_ms) AS last, reason FROM gaps
+             WHERE last >= ?1 AND first < ?2 ORDER BY id",
+        )?;
+        let gaps = statement.query_map([range.since_ms, range.until_ms], |row| {
+            let (from_ms, to_ms, reason): (i64, i64, String) = row.try_into()?;
+            Ok(gap_warning((from_ms, to_ms), &reason, cause(&reason), zone))
+        });
+        gaps?.collect()
     })
-}
-
-/// A wrong clock can reverse a gap's times.
-fn read_gaps(connection: &Connection, range: TimeRange) -> rusqlite::Result<Vec<StoredGap>> {
-    let mut statement = connection.prepare(
-        "SELECT min(from_ms, to_ms) AS first, max(from_ms, to_ms) AS last, reason FROM gaps
-         WHERE last >= ?1 AND first < ?2 ORDER BY id",
-    )?;
-    let gaps = statement.query_map([range.since_ms, range.until_ms], |row| StoredGap::try_from(row))?;
-    gaps.collect()
-}
-
-pub(super) fn stored_gap(gap: &ArchiveGap) -> StoredGap {
-    (gap.from_ms, gap.to_ms, to_json(&gap.reason).as_str().unwrap_or_default().to_owned())
 }
 
 /// The warning for a gap of the archive.
 pub fn describe_gap(gap: &ArchiveGap, zone: &TimeZone) -> String {
-    gap_warning(&stored_gap(gap), true, zone)
+    let reason = to_json(&gap.reason);
+    gap_warning((gap.from_ms, gap.to_ms), reason.as_str().unwrap_or_default(), &gap.reason.to_string(), zone)
 }
 
-fn gap_warning((from_ms, to_ms, reason): &StoredGap, is_archive: bool, zone: &TimeZone) -> String {
-    let (from, to) = (describe(*from_ms, zone), describe(*to_ms, zone));
-    let of_archive = serde_json::from_value::<GapReason>(reason.as_str().into()).ok().filter(|_| is_archive);
-    let cause = of_archive.map_or_else(|| cause(reason).to_owned(), |it| it.to_string());
+fn gap_warning((from_ms, to_ms): (i64, i64), reason: &str, cause: &str, zone: &TimeZone) -> String {
+    let (from, to) = (describe(from_ms, zone), describe(to_ms, zone));
     format!("{cause}, so messages from {from} to {to} may be missing ({})", plain(reason))
 }
 
@@ -139,16 +154,19 @@ fn explain_empty(
     selection: &MessageSelection,
     zone: &TimeZone,
 ) -> Result<String, ExportError> {
-    if let Some((first, last)) = period(reader, &selection.topics)? {
+    if let Some((first, last)) = selection.period(reader)? {
         let (first, last) = (describe(first, zone), describe(last, zone));
         return Ok(format!(
             "no message arrived in the time range; these topics have messages from {first} to {last}"
         ));
     }
     // An example could name a topic that the user may not read.
-    if reader.is_archive {
+    if reader.is_archive && !reader.is_own {
+        return Ok("the file has no reading of the selected topics".to_owned());
+    } else if reader.is_archive {
         return Ok(
-            "the archive has no selected topic that you may read; `quorate archive` lists its filters"
+            "the archive has no reading of the selected topics, or none that you may read; `quorate archive` lists its \
+             filters"
                 .to_owned(),
         );
     }

@@ -1,4 +1,4 @@
-//! Measures the time and memory of `quorate export` on generated databases.
+//! Measures the time and memory of `quorate export` on generated databases and archives.
 
 use super::brokers::{quorate, temp_dir};
 use super::{MIB, Options, failed};
@@ -6,6 +6,7 @@ use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_process::ChildProcess;
+use quorate_recorder::archive::{SampleSensors, add_sample};
 use quorate_recorder::export::create_sample;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
@@ -18,13 +19,21 @@ const READINGS_PER_DAY: u32 = 17_280;
 /// still exists.
 const ROWS_AFTER_PEAK: u32 = 5_000;
 
+/// The start of 2027.
+const UNTIL_MS: i64 = 1_798_761_600_000;
+const ARCHIVES: [(&str, SampleSensors); 3] = [
+    ("archive of 100 sensors, every 5 s", SampleSensors { count: 100, interval_ms: 5_000 }),
+    ("archive of 100 sensors, every minute", SampleSensors { count: 100, interval_ms: 60_000 }),
+    ("archive of 10,000 sensors, every 10 minutes", SampleSensors { count: 10_000, interval_ms: 600_000 }),
+];
+
 /// Runs each export on a database of each size.
 pub(super) fn run(options: &Options, sizes: &[u32]) -> Result<String, Failure> {
-    let mut table = header("export", ["stored rows", "exported rows", "time, ms", "peak memory, MiB"]);
+    let mut table =
+        header("export", ["stored rows", "bytes a row", "exported rows", "time, ms", "peak memory, MiB"]);
     for &size in sizes {
         let dir = temp_dir()?;
         let database = dir.path().join("readings.db");
-        create_sample(&database, size)?;
         let day = "--since 2027-01-01 --until 2027-01-02";
         let day_rows = size.div_ceil(SENSORS).min(READINGS_PER_DAY);
         let exports = [
@@ -34,25 +43,46 @@ pub(super) fn run(options: &Options, sizes: &[u32]) -> Result<String, Failure> {
             ("one sensor's day, all fields", format!("+/sensor-0/# {day} --all-fields"), day_rows),
         ];
         for (name, arguments, rows) in exports.into_iter().filter(|(name, ..)| options.selects(name)) {
-            let (mut times, mut peaks) = (Vec::new(), Vec::new());
-            for _ in 0..options.rounds {
-                let started = Instant::now();
-                let peak = export(&database, &arguments, rows)?;
-                times.push(started.elapsed().as_secs_f64());
-                peaks.extend(peak.map(|bytes| bytes as f64));
+            if !database.exists() {
+                create_sample(&database, size)?;
             }
-            table += &row(
-                name,
-                [
-                    size.to_string(),
-                    rows.to_string(),
-                    median_and_range(&times, 1e-3),
-                    median_and_range(&peaks, MIB),
-                ],
-            );
+            table += &row(name, measure(options, (&database, size), &arguments, rows)?);
+        }
+        // A few readings of each sensor say nothing about a year.
+        let is_measured =
+            |(name, sensors): &(&str, SampleSensors)| options.selects(name) && size / sensors.count >= 100;
+        for (name, sensors) in ARCHIVES.into_iter().filter(is_measured) {
+            let (path, rows) = (dir.path().join(name), size - size % sensors.count);
+            add_sample(&path, sensors, rows, UNTIL_MS)
+                .map_err(|error| failed("generate the readings", error))?;
+            table += &row(name, measure(options, (&path, rows), "--all-fields", rows)?);
         }
     }
     Ok(format!("{}\n\n{table}", proc_stats::host_description()))
+}
+
+/// The cells for an export of `rows` from a file with `size` rows.
+fn measure(
+    options: &Options,
+    (file, size): (&Path, u32),
+    arguments: &str,
+    rows: u32,
+) -> Result<[String; 5], Failure> {
+    let (mut times, mut peaks) = (Vec::new(), Vec::new());
+    for _ in 0..options.rounds {
+        let started = Instant::now();
+        let peak = export(file, arguments, rows)?;
+        times.push(started.elapsed().as_secs_f64());
+        peaks.extend(peak.map(|bytes| bytes as f64));
+    }
+    let bytes = file.metadata().map_err(|error| failed("measure the file", error))?.len();
+    Ok([
+        size.to_string(),
+        format!("{:.1}", bytes as f64 / f64::from(size)),
+        rows.to_string(),
+        median_and_range(&times, 1e-3),
+        median_and_range(&peaks, MIB),
+    ])
 }
 
 /// Checks that an export has `rows` rows. Returns its peak memory in bytes, unless it is too short.

@@ -181,7 +181,11 @@ impl ApiClient {
     ) -> Result<HttpResponse, Failure> {
         let path = format!("/api/v1{path}");
         let request = self.client.stream(&path, (timeout, Some(timeout)), on_frame);
-        self.runtime.block_on(request).map_err(|error| no_response(&error))
+        self.runtime.block_on(request).map_err(|error| {
+            Failure::run(format!(
+                "{error}; if the node is running, it has aborted the download, and its log has the cause"
+            ))
+        })
     }
 
     /// The body of a successful response, or else the node's error.

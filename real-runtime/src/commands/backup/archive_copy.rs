@@ -4,7 +4,7 @@ use super::connection::{BackupConnection, undecodable};
 use super::disk_reserve;
 use super::progress::ProgressLine;
 use broker_core::internal::archive::{ArchiveInventory, CopyId, Digest, HourDigests, RowExclusions, RowPage};
-use quorate_common::admin_types::archive::{ArchivePolicy, ArchiveStatus};
+use quorate_common::admin_types::archive::{ArchivePolicy, ArchiveStatus, CopyStatus};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_common::output::write_stderr;
@@ -40,7 +40,8 @@ pub(super) fn open(path: &Path, policy: &ArchivePolicy, notes: &mut Vec<String>)
         result => result.map_err(failed)?,
     }
     let (budget, now_ms) = (|bytes| budget(path, bytes), clock::wall().as_millis() as i64);
-    let mut store = archive::open_or_salvage(path, SyncMode::Backup, &budget, now_ms).map_err(failed)?;
+    let mut store =
+        archive::open_or_salvage(path, (SyncMode::Backup, false), &budget, now_ms).map_err(failed)?;
     store.update_state(|state| state.data_set = Some(policy.id.clone())).map_err(failed)?;
     Ok(store)
 }
@@ -66,8 +67,17 @@ pub(super) fn update(
         }
         return Err(error);
     }
+    compact(&mut store, path)?;
     sync_name(path)?;
     Ok(notes)
+}
+
+/// Compresses the latest readings, and the whole of a copy that had schema 1.
+pub(super) fn compact(store: &mut Store, path: &Path) -> Result<(), Failure> {
+    let mut progress = ProgressLine::new();
+    store
+        .compact(&mut || progress.show("compressing the archive", 0, None))
+        .map_err(|error| failure(path, &error))
 }
 
 /// Fetches the hours that differ, also across a restart of the node.
@@ -96,8 +106,16 @@ fn fetch_from_one_file(
     let (copy, inventory): (CopyId, ArchiveInventory) =
         postcard::from_bytes(&response).map_err(|_| undecodable())?;
     let (own, mut bytes) = (store.hours().clone(), 0);
+    let copies = connection.api.get::<ArchiveStatus>("/archive")?.copies.into_iter();
+    let largest =
+        copies.filter_map(|copy| copy.status).max_by_key(|status| status.readings).unwrap_or_default();
+    // While the cluster can return to an older version, that version must be able to open the copy.
+    if largest.sealed.is_some() && !store.has_blocks() {
+        store.upgrade_if(true).map_err(failed)?;
+        compact(store, path)?;
+    }
     // A copy that cannot be completed must not take the space that the node's own archive could use.
-    let growth = estimate_growth(connection, &own, &inventory)?;
+    let growth = estimate_growth(&own, &inventory, &largest);
     if growth > 0 && store.bytes() + growth > budget(path, store.bytes()) {
         return Err(no_room(path, &format!("about {} more", format_bytes(growth))));
     }
@@ -126,17 +144,15 @@ fn fetch_from_one_file(
     store.update_state(|state| state.follow(&inventory)).map_err(failed)
 }
 
-/// The size of the readings that `own` lacks of `source`, from the mean size in the cluster's copies.
-fn estimate_growth(
-    connection: &mut BackupConnection,
-    own: &HourDigests,
-    source: &ArchiveInventory,
-) -> Result<u64, Failure> {
+/// The size of the readings that `own` lacks of `source`, from their mean size in a node's copy.
+fn estimate_growth(own: &HourDigests, source: &ArchiveInventory, copy: &CopyStatus) -> u64 {
     let lacking = |(hour, digest): (&i64, &Digest)| digest.0 - own.get(hour).map_or(0, |own| own.0);
     let missing: u64 = source.hours.iter().map(|hour| u64::try_from(lacking(hour)).unwrap_or(0)).sum();
-    let copies = connection.api.get::<ArchiveStatus>("/archive")?.copies;
-    let largest = copies.into_iter().filter_map(|copy| copy.status).max_by_key(|status| status.readings);
-    Ok(largest.map_or(0, |status| missing * (status.bytes / status.readings.max(missing).max(1))))
+    let sealed = copy.sealed.filter(|sealed| sealed.readings > 0);
+    sealed.map_or_else(
+        || missing * (copy.bytes / copy.readings.max(missing).max(1)),
+        |sealed| missing * sealed.bytes.div_ceil(sealed.readings),
+    )
 }
 
 /// Makes the name of the finished copy durable.
@@ -197,6 +213,7 @@ pub(super) fn prune(
             from = next;
         }
         store.update_state(|state| state.finish_deletions(&policy))?;
+        store.compact(&mut || {})?;
         Ok(before - store.readings())
     };
     let deleted = purge().map_err(|error| failure(path, &error))?;

@@ -1,6 +1,6 @@
 //! Copies the archive's files of stopped nodes to the directory of a backup.
 
-use super::archive_copy::{failure, open, sync_name};
+use super::archive_copy::{compact, failure, open, sync_name};
 use broker_core::internal::archive::{ArchiveInventory, ArchivePolicy};
 use quorate_common::config::{ArchiveSection, ConfigSource};
 use quorate_common::error::Failure;
@@ -37,7 +37,7 @@ pub(super) fn copy(
     for source in sources {
         notes.extend(add(&source, path, policy)?);
     }
-    open(path, policy, &mut notes)?;
+    compact(&mut open(path, policy, &mut notes)?, path)?;
     sync_name(path)?;
     Ok(notes)
 }
@@ -48,13 +48,15 @@ fn add(source: &Path, path: &Path, policy: &ArchivePolicy) -> Result<Vec<String>
     let scratch = tempfile::Builder::new().prefix(".quorate-salvage-").tempdir_in(super::parent(path));
     let scratch = scratch.map_err(|error| failed(error.into()))?;
     let duplicate = scratch.path().join("archive.db");
-    let inventory = duplicate_file(source, &duplicate).map_err(|error| failure(source, &error))?;
+    let (inventory, has_blocks) =
+        duplicate_file(source, &duplicate).map_err(|error| failure(source, &error))?;
     if !path.exists() {
         fs::rename(&duplicate, path).map_err(|error| failed(error.into()))?;
         return Ok(Vec::new());
     }
     let mut notes = Vec::new();
     let mut store = open(path, policy, &mut notes)?;
+    store.upgrade_if(has_blocks).map_err(failed)?;
     let imported = ImportSource::open(&duplicate)?
         .read(&mut |rows| store.insert(&rows, false).map(drop).map_err(failed))?;
     // A damaged file cannot vouch for its period.
@@ -64,18 +66,19 @@ fn add(source: &Path, path: &Path, policy: &ArchivePolicy) -> Result<Vec<String>
     Ok([notes, imported.warnings].concat())
 }
 
-/// Turns `source` and its log into the single file `target`. Opening `source` itself would change it.
-fn duplicate_file(source: &Path, target: &Path) -> Result<ArchiveInventory, FileError> {
+/// Turns `source` and its log into the single file `target`. Opening `source` itself would change it. Returns its
+/// content, and whether it has schema 2.
+fn duplicate_file(source: &Path, target: &Path) -> Result<(ArchiveInventory, bool), FileError> {
     fs::copy(source, target)?;
     match fs::copy(source.with_extension("db-wal"), target.with_extension("db-wal")) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
     let now_ms = clock::wall().as_millis() as i64;
-    let mut store = archive::open_or_salvage(target, SyncMode::Backup, &|_| u64::MAX, now_ms)?;
+    let mut store = archive::open_or_salvage(target, (SyncMode::Backup, false), &|_| u64::MAX, now_ms)?;
     store.merge()?;
-    let inventory = store.state().inventory(store.hours().clone());
+    let content = (store.state().inventory(store.hours().clone()), store.has_blocks());
     drop(store);
     File::open(target)?.sync_all()?;
-    Ok(inventory)
+    Ok(content)
 }

@@ -1,4 +1,4 @@
-//! Downloads an export from the cluster's archive.
+//! Downloads an export from the cluster's archive, or turns an archive's file into such a download.
 
 use super::ExportOptions;
 use crate::commands::admin::api::{ApiClient, with_query};
@@ -12,7 +12,9 @@ use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::ErrorBody;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use quorate_recorder::export::{ExportRequest, check_output, describe_gap, describe_utc, portable_zone};
+use quorate_recorder::export::{
+    ExportRequest, check_output, copy_archive, describe_gap, describe_utc, portable_zone,
+};
 use serde_json::Value;
 use std::env;
 use std::fs::{File, Permissions};
@@ -21,7 +23,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tempfile::TempPath;
+use tempfile::{NamedTempFile, TempPath};
 
 /// The longest wait for the next bytes. With `--all-fields` or for SQLite, a node first reads all selected rows.
 const TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -35,10 +37,7 @@ pub(super) fn run(
     output: Option<&Path>,
 ) -> Result<Vec<String>, Failure> {
     check_output(output)?;
-    let name = output.map_or_else(|| "standard output".to_owned(), |path| path.display().to_string());
-    let unwritable = |error: io::Error| {
-        Failure::run(format!("cannot write {name}: {error}; check the path and the free space"))
-    };
+    let (name, unwritable) = (output_name(output), |error| unwritable(output, &error));
     let mut target = DownloadTarget::open(output).map_err(unwritable)?;
     query.selection.time_zone = options.time_zone.as_deref().map(portable_zone).transpose()?;
     query.terminal = target.file.is_terminal();
@@ -90,6 +89,38 @@ pub(super) fn run(
     Ok(warnings.iter().map(|warning| plain(warning).into_owned()).collect())
 }
 
+/// Writes the selected readings of an archive's file as plain SQLite. Returns warnings for the user.
+pub(super) fn convert(
+    request: &ExportRequest,
+    query: &ExportQuery,
+    output: Option<&Path>,
+) -> Result<Vec<String>, Failure> {
+    check_output(output)?;
+    let unwritable = |error| unwritable(output, &error);
+    let mut target = DownloadTarget::open(output).map_err(unwritable)?;
+    check_database_options(&ExportQuery { terminal: target.file.is_terminal(), ..query.clone() })?;
+    let copy = |path: &Path| copy_archive(request, (false, &|_| true), path, (u64::MAX, &|| true));
+    let warnings = if let Some((temporary, _)) = &target.rename {
+        copy(temporary)?
+    } else {
+        // SQLite cannot write to a pipe.
+        let mut scratch = NamedTempFile::new().map_err(unwritable)?;
+        let warnings = copy(scratch.path())?;
+        io::copy(&mut scratch, &mut target.file).map_err(unwritable)?;
+        warnings
+    };
+    target.finish().map_err(unwritable)?;
+    Ok(warnings)
+}
+
+fn output_name(output: Option<&Path>) -> String {
+    output.map_or_else(|| "standard output".to_owned(), |path| path.display().to_string())
+}
+
+fn unwritable(output: Option<&Path>, error: &io::Error) -> Failure {
+    Failure::run(format!("cannot write {}: {error}; check the path and the free space", output_name(output)))
+}
+
 /// The warnings for an export whose trailer a proxy has removed, as nginx does.
 fn fetch_gaps(api: &mut ApiClient, request: &ExportRequest) -> Result<Vec<String>, Failure> {
     // An age would select a later period than it did for the export.
@@ -115,12 +146,16 @@ fn connect(options: &ExportOptions) -> Result<ApiClient, Failure> {
 }
 
 fn database_path(query: &ExportQuery) -> Result<String, Failure> {
+    check_database_options(query).map(|()| with_query("/archive/database", &parameters(&query.selection)))
+}
+
+fn check_database_options(query: &ExportQuery) -> Result<(), Failure> {
     if query.terminal {
         return Err(Failure::usage("an SQLite file is binary; write it to a file with -o"));
     }
     let selection = ExportQuery { selection: query.selection.clone(), ..ExportQuery::default() };
     match parameters(query) == parameters(&selection) {
-        true => Ok(with_query("/archive/database", &parameters(&query.selection))),
+        true => Ok(()),
         false => Err(Failure::usage(
             "an SQLite file has the exact payloads; omit the options for columns and layout",
         )),

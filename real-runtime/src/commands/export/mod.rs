@@ -29,7 +29,7 @@ const UNSUPPORTED_EXTENSIONS: &[&str] = &[
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct ExportOptions {
-    /// The database of `quorate recorder`, which may be running; omit it to read the cluster's archive
+    /// A recorder's database, or an archive's file such as a backup's; omit it to read the cluster's archive
     #[arg(value_name = "DATABASE")]
     database: Option<PathBuf>,
     /// The topics to export, such as 'lab/+/temperature'; all by default
@@ -132,12 +132,7 @@ pub(super) fn execute(options: &ExportOptions) -> Result<(), Failure> {
     let query = query(options, filters, format);
     let request = ExportRequest::new(database.cloned().unwrap_or_default(), &query, SystemTime::now())?;
     let warnings = match (database, format == FormatName::Sqlite) {
-        (Some(_), true) => {
-            return Err(Failure::usage(
-                "cannot write a .db file from a database; choose a name that ends in .csv, .json or .jsonl, or copy \
-                 the database with `quorate recorder DATABASE --copy-to FILE`",
-            ));
-        }
+        (Some(_), true) => download::convert(&request, &query, output)?,
         (Some(_), false) => export::run(&request, output)?,
         (None, is_sqlite) => download::run(options, &request, query, is_sqlite, output)?,
     };

@@ -4,9 +4,9 @@ use super::now_ms;
 use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
 use broker_core::internal::archive::{
-    ArchiveError, ArchiveRequest, ArchiveResponse, CopyProblem, CopyReport, HOUR_MS,
+    ArchiveError, ArchiveRequest, ArchiveResponse, CopyProblem, CopyReport, DAY_MS, HOUR_MS, SealedUsage,
 };
-use quorate_common::admin_types::archive::{ArchivePolicy, CopyStatus};
+use quorate_common::admin_types::archive::{ArchivePolicy, CopyStatus, SealedReadings};
 use quorate_common::duration;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
@@ -28,7 +28,6 @@ const DAYS_LEFT_STAGES: [u64; 3] = [30, 7, 1];
 /// With fewer readings, the size of one cannot be estimated.
 const ESTIMATE_READINGS_MIN: u64 = 1_000;
 const LISTED_GAPS_MAX: usize = 100;
-const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// Keeps the status and the alert conditions in the node's host state current.
 pub(super) async fn run(server: Rc<ApiServer>) {
@@ -67,6 +66,7 @@ pub(super) fn status(policy: &ArchivePolicy, report: &CopyReport) -> CopyStatus 
         problem: report.problem.as_ref().map(CopyProblem::to_string),
         readings: report.readings,
         bytes: report.bytes,
+        sealed: report.sealed.map(|sealed| SealedReadings { readings: sealed.rows, bytes: sealed.bytes }),
         budget_bytes: report.budget_bytes,
         days_left: days_left(policy, report, now_ms()),
         first_ms: report.first_ms,
@@ -145,17 +145,27 @@ fn days_left(policy: &ArchivePolicy, report: &CopyReport, now_ms: i64) -> Option
     let first_ms =
         report.first_ms.filter(|first_ms| first_ms + HOUR_MS < policy.started_ms.unwrap_or(now_ms));
     let observed_ms = now_ms - since_ms.max(first_ms.or(policy.started_ms)?);
-    let bytes = report.bytes as f64 * report.recent_readings as f64 / report.readings as f64;
+    // Unsealed readings are about ten times as large as they will be. Their size matters only if it fills the budget.
+    let (bytes, readings) = match report.sealed {
+        Some(sealed) if sealed.rows >= ESTIMATE_READINGS_MIN => (sealed.bytes, sealed.rows),
+        Some(_) if report.bytes < report.budget_bytes / 2 => return None,
+        _ => (report.bytes, report.readings),
+    };
+    let bytes = bytes as f64 * report.recent_readings as f64 / readings as f64;
     let bytes_per_day = bytes * DAY_MS as f64 / observed_ms.max(60_000) as f64;
     let keep_s = policy.filters.iter().try_fold(0, |longest, filter| Some(filter.keep_s?.max(longest)));
     let kept_days = keep_s.map(|seconds| f64::from(seconds) * duration::SECOND as f64 / duration::DAY as f64);
-    let is_bounded = kept_days.is_some_and(|days| days * bytes_per_day < report.budget_bytes as f64);
-    (!is_bounded).then(|| (report.budget_bytes.saturating_sub(report.bytes) as f64 / bytes_per_day) as u64)
+    let SealedUsage { bytes: sealed_bytes, unsealed_peak_bytes: peak_bytes, .. } =
+        report.sealed.unwrap_or_default();
+    let is_bounded =
+        kept_days.is_some_and(|days| days * bytes_per_day + (peak_bytes as f64) < report.budget_bytes as f64);
+    let used_bytes = report.bytes.max(sealed_bytes + peak_bytes);
+    (!is_bounded).then(|| (report.budget_bytes.saturating_sub(used_bytes) as f64 / bytes_per_day) as u64)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ArchivePolicy, CopyReport, DAY_MS, days_left};
+    use super::{ArchivePolicy, CopyReport, DAY_MS, SealedUsage, days_left};
     use quorate_common::admin_types::archive::ArchiveFilter;
 
     #[test]
@@ -164,7 +174,8 @@ mod tests {
             readings: 100_000,
             recent_readings: 10_000,
             bytes: 10 << 20,
-            budget_bytes: 30 << 20,
+            sealed: Some(SealedUsage { rows: 90_000, bytes: 9 << 20, unsealed_peak_bytes: 6 << 20 }),
+            budget_bytes: 35 << 20,
             ..CopyReport::default()
         };
         let days = |keep_days: Option<u32>| {
@@ -175,6 +186,6 @@ mod tests {
             let policy = ArchivePolicy { filters, started_ms: Some(0), ..ArchivePolicy::default() };
             days_left(&policy, &report, 10 * DAY_MS)
         };
-        assert_eq!([days(None), days(Some(31)), days(Some(29))], [Some(20), Some(20), None]);
+        assert_eq!([days(None), days(Some(30)), days(Some(28))], [Some(20), Some(20), None]);
     }
 }

@@ -1,11 +1,11 @@
 //! Formats the readings that a query selects, and passes the output to the event loop in chunks.
 
 use broker_core::auth::{AclEntry, Action, Permissions};
-use broker_core::internal::archive::{QueryChunk, RowRange, StoreError};
+use broker_core::internal::archive::{QueryChunk, StoreError};
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use quorate_common::admin_types::archive::{
-    ArchiveGaps, ArchiveGapsQuery, ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
+    ArchiveGaps, ArchiveGapsQuery, ArchivedTopicsQuery, ExportQuery, PlotQuery, ReadingSelection,
 };
 use quorate_node::simulation;
 use quorate_recorder::archive::{ArchiveDirectory, ArchiveReader, FileError, StoreExecutor};
@@ -102,28 +102,19 @@ impl ArchiveQuery {
         let sender = output.0.clone();
         let is_wanted = || !sender.is_closed();
         let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
-        let view = || ArchiveReader::open(path);
+        let view = || ArchiveReader::open_own(path);
         let result = match &self.kind {
             QueryKind::Export(query) => {
                 let warnings = export::run_in_node(&request, &is_visible, &mut output, query.terminal);
                 Ok(warnings.map_err(|error| error.to_string())?)
             }
             QueryKind::Database(_) => {
-                let is_selected = |it: &str| {
-                    is_visible(it) && name(it).map_or(request.filters.is_empty(), |it| request.selects(&it))
-                };
-                let (since_ms, until_ms) =
-                    (request.range.since_ms.max(0), request.range.until_ms.min(LATEST_MS + 1));
-                let range = RowRange { since_ms, until_ms, after: None };
                 let limits = (scratch.bytes_max(), &is_wanted as _);
-                let copied = view().and_then(|view| view.copy_to(&scratch.path, range, &is_selected, limits));
-                let file = copied.and_then(|gaps| Ok((File::open(&scratch.path)?, gaps)));
-                let removed = fs::remove_file(&scratch.path);
-                let (mut file, gaps) = file.map_err(describe_failure)?;
-                let warnings =
-                    export::selection_warnings(&request, &is_visible, &gaps).map_err(|it| it.to_string())?;
+                let warnings = export::copy_archive(&request, (true, &is_visible), &scratch.path, limits);
+                let (file, removed) = (File::open(&scratch.path), fs::remove_file(&scratch.path));
+                let warnings = warnings.map_err(|error| error.to_string())?;
                 removed
-                    .and_then(|()| io::copy(&mut file, &mut output))
+                    .and_then(|()| io::copy(&mut file?, &mut output))
                     .map(|_| warnings)
                     .map_err(FileError::from)
             }
@@ -144,7 +135,9 @@ impl ArchiveQuery {
                 gaps.and_then(|gaps| write_json(&mut output, &ArchiveGaps { gaps }))
             }
         };
-        result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(describe_failure)
+        result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(|error| {
+            format!("cannot read the archive: {error}. If the node is repairing its file, try again later")
+        })
     }
 }
 
@@ -172,16 +165,6 @@ pub(super) fn prepare(
         _ = output.send(end);
     };
     Ok((work, chunks))
-}
-
-fn describe_failure(error: FileError) -> String {
-    match error {
-        FileError::OverBudget => {
-            "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV"
-                .to_owned()
-        }
-        error => format!("cannot read the archive: {error}. If the node is repairing its file, try again later"),
-    }
 }
 
 fn write_json(output: &mut impl Write, value: &impl Serialize) -> Result<Vec<String>, FileError> {

@@ -2,7 +2,7 @@
 
 use super::Fixture;
 use crate::export::error::ExportError;
-use crate::export::scan::ROWS_MAX;
+use crate::export::scan::recorder::ROWS_MAX;
 use crate::export::{PreparedExport, run};
 use crate::sqlite_files::with_suffix;
 use std::collections::BTreeMap;
@@ -118,7 +118,7 @@ fn a_writer_with_a_rollback_journal_can_commit_between_any_two_rows() {
     let mut payloads = Vec::new();
     let outcome = export.selection.scan(&export.reader, &mut |message| {
         writer.execute("UPDATE messages SET payload = ? WHERE id = 1100", [payloads.len().to_string()])?;
-        payloads.push(message.payload.clone());
+        payloads.push(message.payload.to_vec());
         Ok(())
     });
     assert!(!outcome.unwrap().has_deletions);

@@ -1,7 +1,7 @@
 //! The rows of an export, their order, and the work to find them.
 
 use super::Fixture;
-use crate::export::scan::{BATCH_BYTES, KEYS, MESSAGE, ROWS_MAX};
+use crate::export::scan::recorder::{BATCH_BYTES, KEYS, MESSAGE, ROWS_MAX};
 use crate::export::{PreparedExport, TimeRange, time};
 use broker_core::TopicFilter;
 use jiff::Timestamp;

@@ -17,12 +17,13 @@ use quorate_loadgen::proc_stats;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
 use quorate_loadgen::{BenchClient, Endpoint};
 use quorate_node::util::clock;
-use quorate_recorder::archive::{add_sample, file_name};
+use quorate_recorder::archive::{SampleSensors, add_sample, file_name};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 use tokio::time::{interval_at, sleep};
 
 const SENSORS: u32 = 100;
+const YEAR_MS: i64 = 365 * 86_400_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The least time for which the publisher's latency is measured, with and without queries.
 const LATENCY_TIME: Duration = Duration::from_secs(10);
@@ -48,8 +49,7 @@ pub(in crate::experiments) async fn run(options: &Options, sizes: &[u32]) -> Res
         out += &progress(row(&size.to_string(), measure_queries(options, size).await?));
     }
     out += "\n";
-    out +=
-        &header("one reading", ["disk space of a copy, B", "written by a node, B", "CPU of the cluster, µs"]);
+    out += &header("one reading", ["written by a node, B", "CPU of the cluster, µs"]);
     for qos in [QoS::AtMostOnce, QoS::AtLeastOnce].into_iter().filter(|_| options.selects("cost")) {
         for (is_archived, name) in [(false, "not archived"), (true, "archived")] {
             let cells = measure_cost(options, qos, is_archived).await?;
@@ -98,7 +98,8 @@ async fn measure_queries(options: &Options, size: u32) -> Result<[String; 6], Fa
     let (name, sample) = (file_name(&await_copies(&nodes).await?.0), nodes.path("sample.db"));
     nodes.kill_all().map_err(failure)?;
     eprintln!("generating {size} readings");
-    add_sample(&sample, size, clock::wall().as_millis() as i64)
+    let sensors = SampleSensors { count: SENSORS, interval_ms: YEAR_MS / i64::from((size / SENSORS).max(1)) };
+    add_sample(&sample, sensors, size, clock::wall().as_millis() as i64)
         .map_err(|error| failed("generate the readings", error))?;
     for directory in nodes.iter().map(|node| node.data_dir().join("archive")) {
         let path = directory.join(&name);
@@ -138,7 +139,7 @@ async fn measure_queries(options: &Options, size: u32) -> Result<[String; 6], Fa
     ])
 }
 
-async fn measure_cost(options: &Options, qos: QoS, is_archived: bool) -> Result<[String; 3], Failure> {
+async fn measure_cost(options: &Options, qos: QoS, is_archived: bool) -> Result<[String; 2], Failure> {
     let nodes = start(options, is_archived).await?;
     // Without an archive, nothing is periodic, so a shorter time is enough.
     let (pids, readings) = (nodes.pids(), if is_archived { READINGS } else { READINGS / 10 });
@@ -157,11 +158,7 @@ async fn measure_cost(options: &Options, qos: QoS, is_archived: bool) -> Result<
         copy = await_copies(&nodes).await?.1;
     }
     let written = (written()? - written_before) / pids.len() as u64;
-    Ok([
-        (copy.bytes / total).to_string(),
-        (written / total).to_string(),
-        format!("{:.0}", meter.cpu_us_per_message(total)?),
-    ])
+    Ok([(written / total).to_string(), format!("{:.0}", meter.cpu_us_per_message(total)?)])
 }
 
 /// Sends the payloads of a reference sensor.
