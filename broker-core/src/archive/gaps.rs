@@ -147,6 +147,7 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
             && !recorded.affects_imports()
             && recorded.to_ms > started_ms
     };
+    let has_missed_start = |gap: &ArchiveGap| !gap.is_final && gap.from_ms == 0 && gap.to_ms >= started_ms;
     let common = |own: &ArchiveGap, other: &ArchiveGap| {
         if is_disjoint(own, other) || is_disjoint(other, own) {
             return None;
@@ -156,8 +157,9 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
         let was_absent =
             matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed | GapReason::MissedImport);
         let reason = match (own.reason, other.reason) {
-            // A slow clock can date a reading before the start, and a new copy has yet to fetch that reading.
-            (GapReason::Damaged, GapReason::Starting) if !other.is_final => GapReason::Damaged,
+            // A wrong clock can date a lost reading before the start, and a new copy has never had that reading.
+            (lost, GapReason::Starting) if lost != GapReason::NoCopy && has_missed_start(other) => lost,
+            (GapReason::Starting, lost) if lost != GapReason::NoCopy && has_missed_start(own) => lost,
             (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
             // This cause affects all copies.
             (_, GapReason::WrongClock) => GapReason::WrongClock,

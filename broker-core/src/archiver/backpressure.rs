@@ -1,14 +1,16 @@
 //! Tells the shards whether this node's copy is stopped, so that they refuse the readings that nobody else takes.
 
 use super::context::ArchiveContext;
-use super::coordinator::review_interval;
 use super::settings::SettingsCommit;
 use crate::admin::SettingsChange;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::policy::JSON_SETTING;
 use crate::base::ids::ARCHIVE_STOPPED_PREFIX;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use bytes::Bytes;
+
+/// Publishers are refused during a stop, so a stopped copy looks for free space this often.
+pub(super) const STOP_REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct Backpressure {
@@ -27,7 +29,7 @@ impl Backpressure {
             && cx.turn.is_due(ArchiveTimer::Settings, self.next_at)
         {
             marker!(ArchiveStopReported);
-            self.next_at = cx.turn.now + review_interval();
+            self.next_at = cx.turn.now + STOP_REVIEW_INTERVAL;
             self.commit = Some(SettingsCommit::start(cx, change));
             cx.turn.needs_pass = true;
         }

@@ -1,5 +1,6 @@
 //! The periodic work on this node's file, also at a former holder: barriers, purges, compactions, checks and the scrub.
 
+use super::backpressure::STOP_REVIEW_INTERVAL;
 use super::barrier::Barrier;
 use super::context::ArchiveContext;
 use super::local_copy::PendingJob;
@@ -27,7 +28,7 @@ pub(super) struct Maintenance {
     passed: Option<(u32, Rc<ArchivePolicy>)>,
     purge: Option<(PendingJob, Arc<RowExclusions>)>,
     check: Option<PendingJob>,
-    check_at: Instant,
+    checked_at: Instant,
     compaction: Option<PendingJob>,
     compact_at: Instant,
     scrub: Scrub,
@@ -52,7 +53,7 @@ impl Maintenance {
             passed: None,
             purge: None,
             check: None,
-            check_at: now + interval() / 6,
+            checked_at: now,
             compaction: None,
             compact_at: now + interval() / 6,
             scrub: Scrub::Paused(now + 2 * interval()),
@@ -148,8 +149,9 @@ impl Maintenance {
             self.check = None;
         }
         let Some(file) = cx.copy.file() else { return Poll::Pending };
-        ready!(cx.turn.poll_until(ArchiveTimer::Maintenance, self.check_at));
-        self.check_at = cx.turn.now + interval() / 6;
+        let pause = if file.is_stopped() { STOP_REVIEW_INTERVAL } else { interval() / 6 };
+        ready!(cx.turn.poll_until(ArchiveTimer::Maintenance, self.checked_at + pause));
+        self.checked_at = cx.turn.now;
         // A salvaged file is kept until other copies have replaced all that it has lost.
         let is_loss = |reason| matches!(reason, GapReason::Damaged | GapReason::NoCopy);
         let is_repaired = cx.is_complete() && !file.state.gaps.iter().any(|gap| is_loss(gap.reason));
