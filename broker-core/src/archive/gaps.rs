@@ -147,7 +147,10 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
             && !recorded.affects_imports()
             && recorded.to_ms > started_ms
     };
-    let has_missed_start = |gap: &ArchiveGap| !gap.is_final && gap.from_ms == 0 && gap.to_ms >= started_ms;
+    let [is_own_new, is_other_new] = [own, theirs].map(|gaps| {
+        let has_start = |gap: &ArchiveGap| (gap.from_ms - 1..gap.to_ms).contains(&started_ms);
+        gaps.iter().any(|gap| gap.reason == GapReason::NoCopy && !gap.is_final && has_start(gap))
+    });
     let common = |own: &ArchiveGap, other: &ArchiveGap| {
         if is_disjoint(own, other) || is_disjoint(other, own) {
             return None;
@@ -158,8 +161,8 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
             matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed | GapReason::MissedImport);
         let reason = match (own.reason, other.reason) {
             // A wrong clock can date a lost reading before the start, and a new copy has never had that reading.
-            (lost, GapReason::Starting) if lost != GapReason::NoCopy && has_missed_start(other) => lost,
-            (GapReason::Starting, lost) if lost != GapReason::NoCopy && has_missed_start(own) => lost,
+            (lost, GapReason::Starting) if lost != GapReason::NoCopy && is_other_new => lost,
+            (GapReason::Starting, lost) if lost != GapReason::NoCopy && is_own_new => lost,
             (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
             // This cause affects all copies.
             (_, GapReason::WrongClock) => GapReason::WrongClock,

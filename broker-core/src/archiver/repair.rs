@@ -15,10 +15,12 @@ use std::task::{Poll, ready};
 
 #[derive(Default)]
 pub(super) struct Repair {
-    /// The file's epoch and the version of its gaps, to which the next three fields refer.
+    /// The file's epoch and the version of its gaps, to which the next four fields refer.
     version: Option<(u32, u64)>,
     /// The members from which this copy has fetched all hours since its last new gap.
     compared: BTreeSet<NodeId>,
+    /// Whether all holders have been compared once, and have left a gap.
+    is_confirming: bool,
     /// The members that lack some of this copy's final gaps.
     better: BTreeSet<NodeId>,
     /// The members' digests of fetched hours that still differ, because this copy has more rows or refuses some.
@@ -72,6 +74,12 @@ impl Repair {
             let mut losses =
                 file.state.gaps.iter().filter(|it| it.is_unresolved() && it.reason != GapReason::DiskBudget);
             if let Some(gap) = losses.next_back() {
+                // A member may have fetched a reading after it was asked, from one that has lost it before being asked.
+                if !std::mem::replace(&mut self.is_confirming, true) {
+                    self.compared.clear();
+                    self.last_round_at = Instant::ZERO;
+                    return Poll::Ready(());
+                }
                 marker!(ArchiveGapFinalized);
                 cx.findings.new_gap = Some((*gap, cx.turn.now));
             }
