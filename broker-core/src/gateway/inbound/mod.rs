@@ -286,7 +286,7 @@ impl Gateway {
     /// Records that a full queue has refused a publish. Closes the connection if its acknowledgement cannot
     /// carry an error, because the publisher would consider the message accepted.
     ///
-    /// The connection lingers first, and acknowledges no further publish. Its client may be the subscriber whose
+    /// The connection lingers first, and acknowledges no later publish. Its client may be the subscriber whose
     /// queue is full, and could otherwise never acknowledge a delivery. It must also complete its accepted QoS 2
     /// publishes, which a clean session would otherwise publish again.
     pub(crate) fn on_queue_full(&mut self, conn: ConnId) {
@@ -450,9 +450,13 @@ impl ClientHandle<'_> {
         if let Some(error) = [reason].iter().chain(&reasons).find(|reason| reason.is_error()) {
             self.report_refused(*error);
         }
-        let is_lingering = self.conn.connected().is_some_and(|it| it.cold.refusals.is_lingering());
+        if matches!(response_kind, ResponseKind::PubAck(_) | ResponseKind::PubRec(_))
+            && let Some(connected) = self.conn.connected_mut().filter(|it| it.cold.refusals.is_lingering())
+            && connected.cold.refusals.withholds_ack(reason.is_error())
+        {
+            return Ok(());
+        }
         match *response_kind {
-            ResponseKind::PubAck(_) | ResponseKind::PubRec(_) if is_lingering => Ok(()),
             ResponseKind::PubAck(id) => {
                 self.release_receive_quota();
                 let properties = self.ack_properties(&[reason]);

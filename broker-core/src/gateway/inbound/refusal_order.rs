@@ -34,6 +34,8 @@ pub(crate) struct UnconfirmedRefusals {
     is_closing: bool,
     /// Like `is_closing`, but the connection stays open for a moment, and still takes QoS 0.
     is_lingering: bool,
+    /// Whether the lingering connection has reached its first refused publish, in the order of the responses.
+    has_withheld_ack: bool,
 }
 
 /// The topics on which a publisher's later messages must not be accepted until it is known to have
@@ -64,6 +66,7 @@ impl StaticEmpty for UnconfirmedRefusals {
         provisional: BTreeSet::new(),
         is_closing: false,
         is_lingering: false,
+        has_withheld_ack: false,
     };
 }
 
@@ -76,6 +79,13 @@ impl UnconfirmedRefusals {
 
     pub(super) fn is_lingering(&self) -> bool {
         self.is_lingering
+    }
+
+    /// Whether a lingering connection must withhold its next acknowledgement. Those before the first refusal are sent,
+    /// even if their shards answer later, or the client would resend accepted publishes on every reconnect.
+    pub(super) fn withholds_ack(&mut self, is_refusal: bool) -> bool {
+        self.has_withheld_ack |= is_refusal;
+        self.has_withheld_ack
     }
 
     pub(super) fn set_lingering(&mut self) {
