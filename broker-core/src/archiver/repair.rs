@@ -57,6 +57,8 @@ impl Repair {
             return Poll::Pending;
         }
         self.last_round_at = cx.turn.now;
+        // A query may be waiting for the first round.
+        cx.turn.needs_pass |= std::mem::replace(&mut cx.findings.compared, self.version) != self.version;
         cx.findings.repair_error = round.error;
         cx.findings.differs_from = round.differs_from;
         let own = cx.turn.own;

@@ -31,6 +31,8 @@ const QUERY_BARRIER_TIMEOUT: Duration = Duration::from_secs(8);
 const QUERY_WAIT: Duration = Duration::from_secs(2);
 /// How long a call waits for the next chunk, before the reply tells the caller to ask again.
 const CHUNK_WAIT: Duration = Duration::from_secs(5);
+/// How long a query waits for a copy's first comparison after the start of a filter.
+const START_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct CallServer {
@@ -185,6 +187,15 @@ impl ServedCall {
             }
             Call::Prepare { period, is_brief } => {
                 cx.holder_policy().ok_or(CopyError::NotHolder)?;
+                // A copy that subscribed earlier has some readings from before a filter's start.
+                let is_starting = |file: &OpenFile| {
+                    file.has_open_gap()
+                        && !file.is_fetching()
+                        && cx.findings.compared != Some((file.epoch, file.gap_version))
+                };
+                if self.flush.is_none() && cx.copy.file().is_some_and(is_starting) {
+                    ready!(cx.turn.poll_until(ArchiveTimer::Query, received_at + START_WAIT));
+                }
                 let timeout = if *is_brief { BRIEF_BARRIER_TIMEOUT } else { QUERY_BARRIER_TIMEOUT };
                 let flush = || Flush::new(cx, timeout, (OpenFile::is_purging, QUERY_WAIT));
                 let flushed = ready!(self.flush.get_or_insert_with(flush).poll(cx))?;
