@@ -38,11 +38,11 @@ pub mod archive {
     pub use crate::archive::copy_state::{CopyCoverage, CopyState, QueueState};
     pub use crate::archive::counts::{ImportResult, ReadingCount};
     pub use crate::archive::error::{ArchiveError, CopyError, CopyProblem, Incompleteness, StoreError};
-    pub use crate::archive::exclusions::RowExclusions;
+    pub use crate::archive::exclusions::{ExcludedPeriod, RowExclusions};
     pub use crate::archive::gaps::{ArchiveGap, GapReason};
     pub use crate::archive::inventory::{ArchiveInventory, DAY_MS, Digest, HOUR_MS, HourDigests, scrub_step};
     pub use crate::archive::policy::{
-        ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, DeletionSelector,
+        ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, DeletionSelector, FilterPause,
         RetentionRule, can_record,
     };
     pub use crate::archive::row::{

@@ -127,10 +127,10 @@ impl TopicActivity {
         }
     }
 
-    /// Empties each last value that `is_deleted`, given its topic and its time.
-    pub fn clear_values(&mut self, is_deleted: &dyn Fn(&str, u64) -> bool) {
+    /// Empties each last value that `is_deleted`, given its topic and its record.
+    pub fn clear_values(&mut self, is_deleted: &dyn Fn(&str, &TopicRecord) -> bool) {
         for TableEntry { name, record, .. } in self.0.entries_mut() {
-            if is_deleted(name, record.last_ms) {
+            if is_deleted(name, record) {
                 record.value.clear();
                 record.bytes = 0;
             }

@@ -39,7 +39,13 @@ pub trait TestedStore {
 /// If the store violates its contract.
 pub fn check(store: &mut dyn TestedStore) {
     assert_eq!(store.run(StoreJob::Open(request(false, false))), Ok(StoreReply::Absent));
-    let tests = [rows_and_state_persist, foreign_rows_are_skipped, purges_are_exact, damage_becomes_a_gap];
+    let tests = [
+        rows_and_state_persist,
+        foreign_rows_are_skipped,
+        purges_are_exact,
+        purges_use_measured_times,
+        damage_becomes_a_gap,
+    ];
     for (test, may_compress) in tests.into_iter().flat_map(|test| [(test, false), (test, true)]) {
         let (state, usage) = open(store, false);
         assert_eq!((state, usage.readings(0..i64::MAX)), (CopyState::default(), 0), "a new file is empty");
@@ -88,7 +94,8 @@ fn purges_are_exact(store: &mut dyn TestedStore) {
     write(store, WriteJob::Insert { rows: all[..890].to_vec(), skips_recorded: false });
     let deleting = |filter: &str, since: usize, until_ms| {
         let since_ms = all[since].arrived_ms;
-        let deletion = Deletion { filter: filter.to_owned(), since_ms, until_ms, requested_ms: 1 };
+        let deletion =
+            Deletion { filter: filter.to_owned(), since_ms, until_ms, requested_ms: 1, arrival_time: None };
         RowExclusions::new(&ArchivePolicy { deletions: vec![deletion], ..ArchivePolicy::default() }, &[])
     };
     let (excluded, except) = (deleting("#", 30, all[896].arrived_ms), deleting("lab/1", 0, i64::MAX));
@@ -109,6 +116,35 @@ fn purges_are_exact(store: &mut dyn TestedStore) {
     assert_eq!(*reply.usage.hours, digests(&kept));
     assert!(read(store, RowRange::ALL) == sorted(kept), "a purge also deletes staged rows");
     assert!(reply.usage.bytes < bytes / 2, "a purge frees space");
+}
+
+fn purges_use_measured_times(store: &mut dyn TestedStore) {
+    // Every third reading is a day late, and the deletion is requested before the last ten arrive.
+    let (mut all, time_ms) = (rows(900, 10), |row: &Row| row.raw().times().time_ms);
+    for (index, row) in all.iter_mut().enumerate() {
+        let measured_ms = row.arrived_ms - if index % 3 == 0 { 24 * HOUR_MS } else { 0 };
+        row.payload = format!(r#"{{"measured_ms":{measured_ms},"padding":"{index:400}"}}"#).into();
+    }
+    for part in [&all[..850], &all[850..]] {
+        write(store, WriteJob::Insert { rows: part.to_vec(), skips_recorded: false });
+    }
+    let (since_ms, until_ms, requested_ms) = (time_ms(&all[300]), time_ms(&all[897]), all[889].arrived_ms);
+    let deletion =
+        Deletion { filter: "#".to_owned(), since_ms, until_ms, requested_ms, arrival_time: Some(false) };
+    let excluded =
+        RowExclusions::new(&ArchivePolicy { deletions: vec![deletion], ..ArchivePolicy::default() }, &[]);
+    all.retain(|row| row.arrived_ms > requested_ms || !(since_ms..until_ms).contains(&time_ms(row)));
+
+    let count = ReadJob::Count { excluded: excluded.clone(), except: RowExclusions::default() };
+    let Ok(StoreReply::Count(count)) = store.run(StoreJob::Read(count)) else {
+        panic!("the store cannot count")
+    };
+    assert_eq!(count.readings, 900 - all.len() as u64);
+    let (exclusions, mut next) = (Arc::new(excluded), Some(0));
+    while let Some(from) = next {
+        next = write(store, WriteJob::Purge { exclusions: exclusions.clone(), from }).purge_from;
+    }
+    assert!(all.len() < 800 && read(store, RowRange::ALL) == sorted(all));
 }
 
 fn damage_becomes_a_gap(store: &mut dyn TestedStore) {

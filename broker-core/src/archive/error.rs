@@ -8,6 +8,8 @@ use std::fmt;
 
 pub(super) const LEVEL_7_SHORTER_RETENTION: &str = "a shorter retention inside a wider filter";
 pub(crate) const LEVEL_7_PARTIAL_IMPORT: &str = "an import that does not reach every copy";
+pub(crate) const LEVEL_7_MEASURED_DELETION: &str =
+    "a deletion by measured time (--arrival-time works meanwhile)";
 pub(super) const LEVEL_7_KEPT_RETENTION: &str = "keeping the retention of a removed filter";
 
 /// Why a store has failed a job. The variant order is part of the peer protocol.

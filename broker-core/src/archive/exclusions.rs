@@ -2,21 +2,63 @@
 
 use super::policy::{ArchivePolicy, Deletion, RetentionRule};
 use super::retention;
-use super::row::Row;
+use super::row::{LATEST_MS, Row};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
+use quorate_samples::RawReading;
+use quorate_samples::time::{DELAY_MS_MAX, LEAD_MS_MAX};
 use std::ops::Range;
 
 /// The start of 2001. An earlier time comes from a clock that was never set, and says nothing about the age.
 pub(crate) const PLAUSIBLE_FROM_MS: i64 = 978_307_200_000;
 
-/// The arrival times that each topic must not have.
+/// Readings that a topic must not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExcludedPeriod {
+    /// Their arrival times.
+    pub arrivals: Range<i64>,
+    /// Their measured times, unless these do not matter.
+    pub times: Option<Range<i64>>,
+}
+
+impl ExcludedPeriod {
+    /// The readings of a `deletion` in the policy.
+    pub fn of(deletion: &Deletion) -> Self {
+        let &Deletion { since_ms, until_ms, requested_ms, .. } = deletion;
+        if deletion.arrival_time != Some(false) {
+            return ExcludedPeriod { arrivals: since_ms..until_ms, times: None };
+        }
+        // The operator has not seen the readings that arrive later, unless a wrong clock has dated them ahead.
+        let end_ms = if since_ms <= requested_ms { requested_ms } else { LATEST_MS } + 1;
+        let arrivals =
+            since_ms.saturating_sub(LEAD_MS_MAX)..end_ms.min(until_ms.saturating_add(DELAY_MS_MAX));
+        ExcludedPeriod { arrivals, times: Some(since_ms..until_ms) }
+    }
+
+    /// Whether the period has the reading that arrived at `arrived_ms`, and whose measured time is `time_ms`.
+    pub fn contains(&self, arrived_ms: i64, time_ms: impl FnOnce() -> i64) -> bool {
+        self.arrivals.contains(&arrived_ms)
+            && self.times.as_ref().is_none_or(|times| times.contains(&time_ms()))
+    }
+
+    /// Whether the period has `reading`.
+    pub fn has(&self, reading: RawReading<'_>) -> bool {
+        self.contains(reading.arrived_ms, || reading.times().time_ms)
+    }
+
+    /// Whether the period has a message of which only the arrival and the `payload` are known.
+    pub fn has_payload(&self, arrived_ms: i64, payload: &[u8]) -> bool {
+        self.has(RawReading { arrived_ms, properties: None, payload })
+    }
+}
+
+/// The readings that each topic must not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowExclusions {
     retention: RetentionRules,
     /// A second retention, whose readings do not expire either.
     spared: Option<RetentionRules>,
-    deletions: Vec<(TopicFilter, Range<i64>)>,
+    deletions: Vec<(TopicFilter, ExcludedPeriod)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +74,7 @@ impl RowExclusions {
             .deletions
             .iter()
             .filter(|it| !finished.contains(&hash(it)))
-            .filter_map(|it| Some((parse(&it.filter)?, it.since_ms..it.until_ms)));
+            .filter_map(|it| Some((parse(&it.filter)?, ExcludedPeriod::of(it))));
         RowExclusions { retention: RetentionRules::new(policy), spared: None, deletions: deletions.collect() }
     }
 
@@ -46,23 +88,28 @@ impl RowExclusions {
         !self.deletions.is_empty()
     }
 
+    /// Whether some readings are deleted by their measured times.
+    pub fn has_measured_times(&self) -> bool {
+        self.deletions.iter().any(|(_, period)| period.times.is_some())
+    }
+
     /// Returns a test for excluded rows. It is fast for recent rows, and for consecutive rows of one topic.
     pub(crate) fn matcher(&self) -> impl FnMut(&Row) -> bool {
         let cutoffs = self.retention.rules.iter().map(|(_, rule)| rule.cutoff_ms(self.retention.now_ms));
-        let end_ms = cutoffs.chain(self.deletions.iter().map(|(_, range)| range.end)).max();
-        let mut last: Option<(ByteString, Vec<Range<i64>>)> = None;
+        let end_ms = cutoffs.chain(self.deletions.iter().map(|(_, period)| period.arrivals.end)).max();
+        let mut last: Option<(ByteString, Vec<ExcludedPeriod>)> = None;
         move |row| {
             if end_ms.is_none_or(|end_ms| row.arrived_ms >= end_ms) {
                 return false;
             }
             last.take_if(|(topic, _)| *topic != row.topic);
-            let (_, ranges) = last.get_or_insert_with(|| (row.topic.clone(), self.of(&row.topic)));
-            ranges.iter().any(|range| range.contains(&row.arrived_ms))
+            let (_, periods) = last.get_or_insert_with(|| (row.topic.clone(), self.of(&row.topic)));
+            periods.iter().any(|period| period.has(row.raw()))
         }
     }
 
-    /// The deleted and the expired arrival times of `topic`.
-    pub fn of(&self, topic: &str) -> Vec<Range<i64>> {
+    /// The deleted and the expired readings of `topic`.
+    pub fn of(&self, topic: &str) -> Vec<ExcludedPeriod> {
         let Ok(topic) = TopicName::parse(topic.into()) else { return Vec::new() };
         let mut expired = self.retention.expired(&topic);
         if let Some(others) = self.spared.as_ref().map(|spared| spared.expired(&topic)) {
@@ -71,7 +118,12 @@ impl RowExclusions {
             expired = expired.iter().flat_map(|one| others.iter().map(|other| common(one, other))).collect();
         }
         let deleted = self.deletions.iter().filter(|(filter, _)| filter.matches(&topic));
-        deleted.map(|(_, range)| range.clone()).chain(expired).filter(|range| !range.is_empty()).collect()
+        let expired = expired.into_iter().map(|arrivals| ExcludedPeriod { arrivals, times: None });
+        deleted
+            .map(|(_, period)| period.clone())
+            .chain(expired)
+            .filter(|it| !it.arrivals.is_empty())
+            .collect()
     }
 }
 
@@ -93,6 +145,6 @@ fn parse(filter: &str) -> Option<TopicFilter> {
 }
 
 /// Identifies a deletion. Files store the result, so it must not change.
-pub(crate) fn hash(Deletion { filter, since_ms, until_ms, requested_ms }: &Deletion) -> u64 {
+pub(crate) fn hash(Deletion { filter, since_ms, until_ms, requested_ms, .. }: &Deletion) -> u64 {
     xxhash_rust::xxh64::xxh64(format!("{since_ms} {until_ms} {requested_ms} {filter}").as_bytes(), 0)
 }

@@ -1,7 +1,8 @@
 //! The replicated setting of the archive. All times are Unix milliseconds.
 
+use super::row::LATEST_MS;
 use crate::membership::settings::Settings;
-use crate::topic::TopicFilter;
+use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub struct ArchivePolicy {
     /// The retentions of removed filters, which still apply to their readings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed_retentions: Vec<RetentionRule>,
+    /// The latest periods in which a filter that has ever been removed was not in effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pauses: Vec<FilterPause>,
     /// The deletions, which each copy carries out once.
     pub deletions: Vec<Deletion>,
     /// The latest imports. The first one also covers the periods of all earlier ones.
@@ -67,19 +71,32 @@ pub struct RetentionRule {
     pub removed_ms: Option<i64>,
 }
 
+/// A period in which a filter was not in effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FilterPause {
+    /// The topic filter.
+    pub filter: String,
+    /// The time of its removal or 0, and that of its next start.
+    pub period: ArrivalPeriod,
+}
+
 /// Deleted readings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Deletion {
     /// Their topic filter.
     pub filter: String,
-    /// The first arrival time.
+    /// The first time.
     pub since_ms: i64,
-    /// The end of the arrival times, which is excluded.
+    /// The end of the times, which is excluded.
     pub until_ms: i64,
     /// The time of the request, which the cluster sets. It tells two deletions of the same readings apart.
     #[serde(default)]
     pub requested_ms: i64,
+    /// Whether the period has arrival times, and not measured times. If it is missing, a request has measured times,
+    /// and a deletion in the policy has arrival times.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrival_time: Option<bool>,
 }
 
 /// Names one deletion.
@@ -112,6 +129,12 @@ pub struct ArrivalPeriod {
 }
 
 impl ArrivalPeriod {
+    /// The times that both have, if there are any.
+    pub fn intersection(self, other: Self) -> Option<Self> {
+        let (from_ms, to_ms) = (self.from_ms.max(other.from_ms), self.to_ms.min(other.to_ms));
+        (from_ms <= to_ms).then_some(ArrivalPeriod { from_ms, to_ms })
+    }
+
     /// The shortest period that covers both.
     #[must_use]
     pub fn union(self, other: Self) -> Self {
@@ -131,6 +154,22 @@ impl ArchivePolicy {
     /// Decodes the value of the setting.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes.strip_prefix(&[JSON_SETTING])?).ok()
+    }
+
+    /// The periods in which no filter has recorded `topic`, as far as the policy remembers, sorted by time.
+    pub fn unarchived(&self, topic: &TopicName) -> Vec<ArrivalPeriod> {
+        let mut unarchived = vec![ArrivalPeriod { from_ms: 0, to_ms: LATEST_MS }];
+        let matches = |filter: &str| TopicFilter::parse(&filter.into()).is_ok_and(|it| it.matches(topic));
+        for rule in self.retentions().filter(|rule| matches(&rule.filter)) {
+            let pauses = self.pauses.iter().filter(|it| it.filter == rule.filter);
+            let mut absent = Vec::from_iter(pauses.map(|it| it.period));
+            let first = self.filters.iter().find(|it| it.filter == rule.filter && absent.is_empty());
+            absent.extend(first.map(|it| ArrivalPeriod { from_ms: 0, to_ms: it.added_ms }));
+            absent.extend(rule.removed_ms.map(|from_ms| ArrivalPeriod { from_ms, to_ms: LATEST_MS }));
+            let common = |one: ArrivalPeriod| absent.iter().filter_map(move |other| one.intersection(*other));
+            unarchived = unarchived.into_iter().flat_map(common).collect();
+        }
+        unarchived
     }
 
     /// The value of the setting.

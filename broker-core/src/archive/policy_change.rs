@@ -1,7 +1,10 @@
 //! The changes that an operator can make to the policy.
 
 use super::error::{ArchiveError, LEVEL_7_KEPT_RETENTION, LEVEL_7_SHORTER_RETENTION};
-use super::policy::{ArchiveFilter, ArchiveImport, ArchivePolicy, Deletion, DeletionSelector, RetentionRule};
+use super::policy::{
+    ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion, DeletionSelector, FilterPause,
+    RetentionRule,
+};
 
 /// Each QoS 0 message is compared with the filters of all three copies, up to 64 in all.
 const FILTERS_MAX: usize = 20;
@@ -23,7 +26,10 @@ impl ArchivePolicy {
             self.retention_ms = slowest_ms;
         }
         self.removed_filters.retain(|removed| *removed != new.filter);
-        self.removed_retentions.retain(|removed| removed.filter != new.filter);
+        let removed = self.removed_retentions.extract_if(.., |removed| removed.filter == new.filter).last();
+        if let Some(removed_ms) = removed.and_then(|removed| removed.removed_ms) {
+            self.add_pause(&new.filter, removed_ms, new.added_ms);
+        }
         if let Some(existing) = self.filters.iter_mut().find(|it| it.filter == new.filter) {
             existing.keep_s = new.keep_s;
             existing.overrides_wider = new.overrides_wider;
@@ -44,8 +50,12 @@ impl ArchivePolicy {
         has_retention_rules: bool,
     ) -> Result<(), ArchiveError> {
         let index = self.filters.iter().position(|it| it.filter == filter);
-        let rule = self.filters.remove(index.ok_or(ArchiveError::UnknownFilter)?).retention();
+        let removed = self.filters.remove(index.ok_or(ArchiveError::UnknownFilter)?);
+        let rule = removed.retention();
         if has_retention_rules {
+            if self.pauses.iter().all(|pause| pause.filter != filter) {
+                self.add_pause(filter, 0, removed.added_ms);
+            }
             self.keep_retention(rule, clocks_ms)?;
         } else if rule.keep_s.is_some() || self.retentions_meeting(filter).any(|it| it.keep_s.is_some()) {
             return Err(ArchiveError::NeedsUpgrade(LEVEL_7_KEPT_RETENTION));
@@ -53,6 +63,11 @@ impl ArchivePolicy {
         self.removed_filters.push(filter.to_owned());
         self.removed_filters.drain(..self.removed_filters.len().saturating_sub(REMOVED_FILTERS_MAX));
         Ok(())
+    }
+
+    fn add_pause(&mut self, filter: &str, from_ms: i64, to_ms: i64) {
+        self.pauses.push(FilterPause { filter: filter.to_owned(), period: ArrivalPeriod { from_ms, to_ms } });
+        self.pauses.drain(..self.pauses.len().saturating_sub(REMOVED_FILTERS_MAX));
     }
 
     fn keep_retention(
@@ -77,6 +92,7 @@ impl ArchivePolicy {
         if self.deletions.len() >= DELETIONS_MAX {
             let is_covered = |it: &Deletion| {
                 it.filter == deletion.filter
+                    && it.arrival_time == deletion.arrival_time
                     && it.since_ms >= deletion.since_ms
                     && it.until_ms <= deletion.until_ms
             };
@@ -107,5 +123,34 @@ impl ArchivePolicy {
             let oldest = self.imports.remove(0);
             self.imports[0].period = self.imports[0].period.union(oldest.period);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ArchiveFilter, ArchivePolicy};
+    use crate::archive::row::LATEST_MS;
+    use crate::topic::TopicName;
+
+    #[test]
+    fn a_topic_is_unarchived_while_none_of_its_filters_is_in_effect() {
+        let mut policy = ArchivePolicy::default();
+        let filter = |filter: &str, added_ms| ArchiveFilter {
+            filter: filter.to_owned(),
+            added_ms,
+            ..Default::default()
+        };
+        policy.add_filter(&filter("lab/#", 10), 10).unwrap();
+        policy.remove_filter("lab/#", (19, 19), true).unwrap();
+        policy.add_filter(&filter("+/door", 25), 25).unwrap();
+        policy.add_filter(&filter("lab/#", 30), 30).unwrap();
+        policy.remove_filter("lab/#", (39, 39), true).unwrap();
+        let unarchived = |topic: &str| {
+            let periods = policy.unarchived(&TopicName::of_parsed(topic.into()));
+            Vec::from_iter(periods.iter().map(|it| (it.from_ms, it.to_ms)))
+        };
+        assert_eq!(unarchived("lab/air"), [(0, 10), (20, 30), (40, LATEST_MS)]);
+        assert_eq!(unarchived("lab/door"), [(0, 10), (20, 25)]);
+        assert_eq!(unarchived("hall/door"), [(0, 25)]);
     }
 }

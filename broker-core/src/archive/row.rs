@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use bytestring::ByteString;
+use quorate_samples::RawReading;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh64::Xxh64;
@@ -35,6 +36,15 @@ impl Row {
     /// Whether the arrival time is possible.
     pub(crate) fn is_valid(&self) -> bool {
         (0..=LATEST_MS).contains(&self.arrived_ms)
+    }
+
+    /// The fields from which its measured time and its samples follow.
+    pub fn raw(&self) -> RawReading<'_> {
+        RawReading {
+            arrived_ms: self.arrived_ms,
+            properties: self.properties.as_deref(),
+            payload: &self.payload,
+        }
     }
 
     /// See [`row_checksum`].

@@ -102,7 +102,13 @@ fn a_stopped_copy_stores_its_queue_up_to_the_budget_and_has_a_gap_until_it_resum
 fn a_finished_deletion_refuses_imports_but_no_longer_the_readings_that_arrive() {
     let mut file = new_file();
     let rows = on_deliveries(&mut file, deliveries(&[0]), START_MS);
-    let deletion = Deletion { filter: "+/0".to_owned(), since_ms: 0, until_ms: START_MS, requested_ms: 1 };
+    let deletion = Deletion {
+        filter: "+/0".to_owned(),
+        since_ms: 0,
+        until_ms: START_MS,
+        requested_ms: 1,
+        arrival_time: None,
+    };
     let policy = Rc::new(ArchivePolicy { deletions: vec![deletion], ..policy() });
     file.set_policy(&policy);
     let admitted = |file: &OpenFile| {

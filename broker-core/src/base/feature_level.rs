@@ -121,6 +121,8 @@ impl FeatureLevel {
     pub(crate) const LISTED_IMPORTS: FeatureLevel = FeatureLevel::SEVENTH;
     /// A copy of the archive has schema 2, which compresses its readings.
     pub const COMPRESSED_ARCHIVE: FeatureLevel = FeatureLevel::SEVENTH;
+    /// The archive's deletions can have measured times.
+    pub(crate) const MEASURED_TIMES: FeatureLevel = FeatureLevel::SEVENTH;
     /// Members compare and query their copies of the archive through peer frames. Two members use these as soon as
     /// both support them, because nothing stores them.
     pub(crate) const ARCHIVE_FRAMES: FeatureLevel = FeatureLevel::SEVENTH;

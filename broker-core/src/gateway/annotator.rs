@@ -11,12 +11,14 @@ use crate::message::annotation::{ARRIVAL_PROPERTY, ArrivalStamp};
 use crate::message::marks::ResendReason;
 use crate::message::{Message, origin_time};
 use crate::topic::TopicFilter;
+use bytestring::ByteString;
+use quorate_samples::time::MEASURED_PROPERTY;
 
 /// Both clocks are truncated to milliseconds. Following that jitter would let arrival times go backwards.
 const CLOCK_JITTER_MS: u64 = 2;
 
 /// Unless subscribers get arrival times, a federated peer timestamps a younger message itself. That
-/// saves a property in nearly every forwarded message.
+/// saves a property in nearly every forwarded message. A younger bridged message gets no measured time either.
 const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The options of a node that records arrival times.
@@ -109,7 +111,12 @@ impl ArrivalTimeAnnotator {
         let Some(arrived_at) = origin_time::take(&mut message.properties.user, now) else { return true };
         if !from.is_local_bridge() && !from.connected().is_some_and(|it| it.permissions.allows_origin_times())
         {
-            return now.saturating_since(arrived_at) <= origin_time::TRANSIT_MAX;
+            // Any client may state when it has measured a reading. The site nearest to the sensor knows best.
+            let (user, age) = (&mut message.properties.user, now.saturating_since(arrived_at));
+            if age >= FRESH_AGE_MAX && !user.iter().any(|(name, _)| name == MEASURED_PROPERTY) {
+                user.push((MEASURED_PROPERTY.into(), arrived_at.as_millis().to_string().into()));
+            }
+            return age <= origin_time::TRANSIT_MAX;
         }
         // A shard compares the time at which an echo has arrived here with the time of this site's last write.
         let is_echo = matches!(ResendReason::of(&message.properties), Some(ResendReason::Echo { .. }));
@@ -129,7 +136,8 @@ impl ArrivalTimeAnnotator {
         self.upgrade(message);
     }
 
-    /// The properties of `message` with its arrival time, if the connection `to` gets that time.
+    /// The properties of `message` with its arrival time, if the connection `to` gets that time. Otherwise it gets no
+    /// measured time either.
     #[inline]
     pub(super) fn timestamped_properties(
         &self,
@@ -139,10 +147,14 @@ impl ArrivalTimeAnnotator {
     ) -> Option<Box<PublishProperties>> {
         let is_offered = self.options.as_ref().is_some_and(|options| options.arrival_property);
         if is_offered || to.supports_annotations {
-            self.add_time(message, to, is_offered, wall)
-        } else {
-            None
+            return self.add_time(message, to, is_offered, wall);
         }
+        let is_measured = |(name, _): &(ByteString, ByteString)| name == MEASURED_PROPERTY;
+        (message.properties.user.iter().any(is_measured) && self.is_enabled() && !to.is_peer).then(|| {
+            let mut properties = Box::new(message.properties.clone());
+            properties.user.retain(|property| !is_measured(property));
+            properties
+        })
     }
 
     #[cold]

@@ -1,4 +1,6 @@
-//! Reads a recorder's database or an archive's file, for an import.
+//! Reads a recorder's database, an archive's file or a CSV file, for an import.
+
+pub(crate) mod csv_file;
 
 use crate::archive::FileError;
 use crate::archive::intact_rows::{SuspectFile, has_block};
@@ -10,7 +12,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::xxh64;
 
-/// The lowest `id` of a recorder's row.
+/// The lowest `id` of a row from a recorder or a CSV file.
 const FIRST_FOREIGN_ID: i64 = i64::MIN / 2;
 
 /// A file whose readings can be added to an archive.
@@ -59,7 +61,8 @@ impl ImportSource {
         send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
     ) -> Result<ImportedFile, Failure> {
         let Some((archive, file)) = &self.archive else {
-            return Ok(ImportedFile { warnings: self.read_recorded(send)?, coverage: None });
+            let warnings = send_foreign_rows(|visit| scan_file(&self.path, visit), send)?;
+            return Ok(ImportedFile { warnings, coverage: None });
         };
         let (state, lost) = (archive.state(), archive.read_intact(file, send)?);
         let path = self.path.display();
@@ -85,30 +88,31 @@ impl ImportSource {
         }
         Ok(ImportedFile { warnings, coverage })
     }
+}
 
-    fn read_recorded(
-        &self,
-        send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
-    ) -> Result<Vec<String>, Failure> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        let (mut previous, mut rank) = (None, 0);
-        let warnings = scan_file(&self.path, &mut |mut row| {
-            let key = Some((row.topic.clone(), row.arrived_ms));
-            rank = if key == previous { rank + 1 } else { 0 };
-            previous = key;
-            // The rank keeps the order of a millisecond's readings, and the hash tells those of two files apart.
-            row.id = FIRST_FOREIGN_ID + (rank << 24 | (xxh64(&row.payload, 0) >> 40) as i64);
-            row.arrived_ms = row.arrived_ms.clamp(0, LATEST_MS);
-            bytes += row.bytes();
-            rows.push(row);
-            if bytes < RowPage::BYTES {
-                return Ok(());
-            }
-            bytes = 0;
-            send(std::mem::take(&mut rows))
-        })?;
-        send(rows).map(|()| warnings)
-    }
+/// Gives IDs to the rows that `scan` visits by topic and time, and passes them to `send` in pages.
+fn send_foreign_rows<T>(
+    scan: impl FnOnce(&mut dyn FnMut(Row) -> Result<(), Failure>) -> Result<T, Failure>,
+    send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
+) -> Result<T, Failure> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let (mut previous, mut rank) = (None, 0);
+    let scanned = scan(&mut |mut row| {
+        let key = Some((row.topic.clone(), row.arrived_ms));
+        rank = if key == previous { rank + 1 } else { 0 };
+        previous = key;
+        // The rank keeps the order of a millisecond's readings, and the hash tells those of two files apart.
+        row.id = FIRST_FOREIGN_ID + (rank << 24 | (xxh64(&row.payload, 0) >> 40) as i64);
+        row.arrived_ms = row.arrived_ms.clamp(0, LATEST_MS);
+        bytes += row.bytes();
+        rows.push(row);
+        if bytes < RowPage::BYTES {
+            return Ok(());
+        }
+        bytes = 0;
+        send(std::mem::take(&mut rows))
+    })?;
+    send(rows).map(|()| scanned)
 }
 
 fn failure(path: &Path, error: &FileError) -> Failure {

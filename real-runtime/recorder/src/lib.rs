@@ -30,5 +30,6 @@ mod writer;
 
 pub use database::{Database, DatabaseError, copy_database, give_to_owner, last_message_id, rotate_database};
 pub use driver::{RecorderOptions, run_recorder};
+pub use import::csv_file::{CsvOptions, CsvSource, CsvSummary};
 pub use import::{ImportSource, ImportedFile};
 pub use login::{BrokerUrl, Login, LoginOutcome};

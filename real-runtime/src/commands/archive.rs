@@ -2,13 +2,13 @@
 
 mod deletion;
 mod filters;
+mod import;
 mod other_places;
 
 use super::admin::access::shared::notes;
 use super::admin::api::AdminOptions;
 use super::admin::confirm::ConfirmFlag;
 use super::admin::render::{print_result, table};
-use super::backup::archive_import;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::archive::{
     ArchiveCopy, ArchiveFilter, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion, DeletionSelector,
@@ -20,7 +20,6 @@ use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
 use quorate_common::{duration, retention};
 use quorate_recorder::export::describe_utc;
-use std::path::PathBuf;
 
 /// A longer forecast has no meaning.
 const DAYS_MAX: u64 = 36_500;
@@ -73,11 +72,8 @@ enum ArchiveCommand {
         #[arg(long)]
         id: Option<i64>,
     },
-    /// Add the readings of a recorder's database, or of a backup of the archive
-    Import {
-        /// The SQLite file, which is not changed
-        file: PathBuf,
-    },
+    /// Add the readings of a CSV file, a recorder's database or a backup of the archive
+    Import(import::ImportOptions),
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -92,10 +88,7 @@ pub(super) fn execute(ArchiveOptions { admin, action }: &ArchiveOptions) -> Resu
         ArchiveCommand::Undelete { filter, id } => {
             deletion::undelete(admin, &DeletionSelector { filter: filter.clone(), id: *id })
         }
-        ArchiveCommand::Import { file } => {
-            let report = archive_import::run(admin.connect()?, file)?;
-            print_result(admin.format, &report, |it| format!("{}\n{}", it.describe(), notes(&it.warnings)))
-        }
+        ArchiveCommand::Import(options) => import::import(admin, options),
     }
 }
 
@@ -173,7 +166,7 @@ fn ignored_retention(filter: &ArchiveFilter, policy: &ArchivePolicy) -> Option<S
     ))
 }
 
-fn deletion_row(Deletion { filter, since_ms, until_ms, requested_ms }: &Deletion) -> [String; 4] {
+fn deletion_row(Deletion { filter, since_ms, until_ms, requested_ms, .. }: &Deletion) -> [String; 4] {
     let from = if *since_ms == 0 { "the beginning".to_owned() } else { describe_utc(*since_ms) };
     [filter.clone(), from, describe_utc(*until_ms), requested_ms.to_string()]
 }

@@ -89,7 +89,13 @@ impl Submission {
             ArchiveCommand::RemoveFilter(filter) => ArchiveRequest::RemoveFilter(recordable(filter)?),
             ArchiveCommand::Delete { filter, age_max_ms } => {
                 let (filter, since_ms) = (recordable(filter)?, self.since_ms(*age_max_ms));
-                let deletion = Deletion { filter, since_ms, until_ms: self.wall_ms + 1, requested_ms: 0 };
+                let deletion = Deletion {
+                    filter,
+                    since_ms,
+                    until_ms: self.wall_ms + 1,
+                    requested_ms: 0,
+                    arrival_time: Some(true),
+                };
                 ArchiveRequest::Delete { deletion, dry_run: false }
             }
             ArchiveCommand::Undelete(filter) => {

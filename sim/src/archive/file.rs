@@ -235,7 +235,7 @@ fn hour(row: &Row) -> i64 {
 fn matcher(exclusions: &RowExclusions) -> impl FnMut(&Row) -> bool {
     let mut topics = BTreeMap::new();
     move |row| {
-        let ranges = topics.entry(row.topic.clone()).or_insert_with(|| exclusions.of(&row.topic));
-        ranges.iter().any(|range| range.contains(&row.arrived_ms))
+        let periods = topics.entry(row.topic.clone()).or_insert_with(|| exclusions.of(&row.topic));
+        periods.iter().any(|period| period.has(row.raw()))
     }
 }

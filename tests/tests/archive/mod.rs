@@ -5,6 +5,7 @@ mod access;
 mod backups;
 #[cfg(full_campaign)]
 mod copies;
+mod csv_import;
 mod deletions;
 #[cfg(full_campaign)]
 mod downloads;
@@ -14,6 +15,7 @@ mod failover;
 mod filling_disk;
 #[cfg(full_campaign)]
 mod lost_hosts;
+mod measured_times;
 #[cfg(full_campaign)]
 mod power_cuts;
 #[cfg(full_campaign)]

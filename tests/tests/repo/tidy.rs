@@ -11,7 +11,8 @@ use tests::sources::{
 
 /// Which crates of the workspace a crate may depend on.
 const CRATES: &[(&str, &[&str])] = &[
-    ("broker-core", &[]),
+    ("broker-core", &["quorate-samples"]),
+    ("broker-core/samples", &[]),
     ("broker-core/testbed", &["broker-core", "sans-io-sim"]),
     ("sim/sans-io-sim", &[]),
     ("sim/sans-io-sim/engine-tests", &["sans-io-sim"]),
@@ -31,6 +32,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-heap",
             "quorate-madsim",
             "quorate-process",
+            "quorate-samples",
             "sans-io-sim",
         ],
     ),
@@ -43,7 +45,7 @@ const CRATES: &[(&str, &[&str])] = &[
         &["broker-core", "quorate-admin", "quorate-common", "quorate-madsim", "quorate-node"],
     ),
     ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-ledger", "quorate-node"]),
-    ("real-runtime/recorder", &["broker-core", "quorate-common", "quorate-node"]),
+    ("real-runtime/recorder", &["broker-core", "quorate-common", "quorate-node", "quorate-samples"]),
     (
         "real-runtime",
         &[
@@ -125,10 +127,11 @@ const SECOND_NAMES: [(&str, &str); 5] =
 ///
 /// `raft` is at its newest release, and a few duplicated crates do not justify replacing it. Nothing from the
 /// network reaches `protobuf`, and its `rand` never affects behaviour (broker-core/src/raft).
-const SEVERAL_VERSIONS: [(&str, &str); 9] = [
+const SEVERAL_VERSIONS: [(&str, &str); 10] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
     ("nom", "x509-parser has version 7, lettre version 8"),
+    ("num-bigint", "x509-parser has version 0.4, parquet version 0.5"),
     ("rand", "raft"),
     ("rand_chacha", "raft, by rand 0.8"),
     ("rand_core", "raft, by rand 0.8"),

@@ -3,12 +3,14 @@
 use super::count::Count;
 use crate::archive::api::{ArchiveResponse, ArchiveResult};
 use crate::archive::counts::ReadingCount;
-use crate::archive::error::ArchiveError;
+use crate::archive::error::{ArchiveError, LEVEL_7_MEASURED_DELETION};
 use crate::archive::policy::{ArchivePolicy, Deletion};
 use crate::archiver::calls::{PendingCalls, errors};
 use crate::archiver::context::{ArchiveContext, Task};
 use crate::archiver::frame::Call;
 use crate::archiver::settings::PolicyUpdate;
+use crate::base::feature_level::FeatureLevel;
+use quorate_samples::time::LEAD_MS_MAX;
 use std::task::{Poll, ready};
 
 pub(super) struct Delete {
@@ -33,9 +35,16 @@ impl Delete {
     ) -> Result<Self, ArchiveError> {
         let now_ms = cx.turn.now_ms;
         deletion.requested_ms = now_ms;
+        // Both kinds of time select the same readings if the period has no bounds.
+        let is_bounded = deletion.since_ms > 0 || deletion.until_ms <= now_ms;
+        let is_measured = is_bounded && deletion.arrival_time != Some(true);
+        if is_measured && !cx.has_level(FeatureLevel::MEASURED_TIMES) {
+            return Err(ArchiveError::NeedsUpgrade(LEVEL_7_MEASURED_DELETION));
+        }
+        deletion.arrival_time = is_measured.then_some(false);
         // A deletion also refuses imports, so only one that is meant for wrong clocks may reach into the future.
         if deletion.since_ms <= now_ms {
-            deletion.until_ms = deletion.until_ms.min(now_ms + 1);
+            deletion.until_ms = deletion.until_ms.min(now_ms + 1 + if is_measured { LEAD_MS_MAX } else { 0 });
         }
         deletion.since_ms = deletion.since_ms.max(0);
         if deletion.since_ms >= deletion.until_ms {

@@ -34,7 +34,7 @@ impl PayloadAccess {
 
     pub(super) fn redact_value(&self, topic: &str, value: &mut TopicValue) {
         if !self.allows(topic) {
-            value.text = None;
+            (value.text, value.samples) = (None, Vec::new());
             value.is_withheld = true;
         }
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 pub use broker_core::internal::archive::{
     ArchiveFilter, ArchiveGap, ArchiveImport, ArchivePolicy, ArrivalPeriod, CopyId, Deletion,
-    DeletionSelector, GapReason, ImportCoverageRequest, ImportResult, ImportedPage, LATEST_MS, ReadingCount,
-    RetentionRule,
+    DeletionSelector, ExcludedPeriod, GapReason, ImportCoverageRequest, ImportResult, ImportedPage,
+    LATEST_MS, ReadingCount, RetentionRule,
 };
 
 /// The HTTP trailer with the warnings of a download: a JSON array of strings, percent-encoded.
@@ -124,6 +124,8 @@ pub enum ExportFormat {
     Json,
     /// One JSON object on each line.
     Jsonl,
+    /// Apache Parquet, with typed columns.
+    Parquet,
 }
 
 /// Selects readings.
@@ -134,12 +136,14 @@ pub struct ReadingSelection {
     pub filter: Vec<String>,
     /// Leaves out the topics of this filter. It can be repeated.
     pub except: Vec<String>,
-    /// The start: an age such as `1d`, `today`, `yesterday`, `2027-01-31` or `2027-01-31T08:00:00Z`.
+    /// The start: an age such as `1d`, `today`, `yesterday`, `2027-01-31`, `2027-01-31T08:00:00Z` or a Unix time.
     pub since: Option<String>,
     /// The end, which is excluded.
     pub until: Option<String>,
     /// The zone of all times: a name such as `Europe/Berlin`, or an offset. By default, UTC.
     pub time_zone: Option<String>,
+    /// Selects, orders and dates the readings by their arrival, and not by when they were measured.
+    pub arrival_time: bool,
     /// Answers even if no copy can confirm that it has all selected readings.
     pub partial: bool,
     /// Takes the filters exactly as given. Otherwise a level that is one space means `+`, and a filter that seems to
@@ -159,11 +163,15 @@ pub struct ExportQuery {
     pub all_fields: bool,
     /// Like `all_fields`, with further columns for the elements of arrays.
     pub expand_arrays: bool,
+    /// Gives the mean, the minimum and the maximum of each field in steps of this length, such as `1h` or `month`.
+    pub every: Option<String>,
+    /// Gives a column for each topic and field, instead of a row.
+    pub wide: bool,
     /// Reads text such as `21,5` as a number.
     pub read_decimal_commas: bool,
     /// The fields whose text is not converted, separated by commas.
     pub keep_text: Vec<String>,
-    /// Adds the columns `qos`, `retain` and `properties`.
+    /// Adds the columns `qos`, `retain`, `properties` and `arrived`.
     pub properties: bool,
     /// The file format.
     pub format: ExportFormat,
@@ -191,9 +199,12 @@ pub struct PlotQuery {
     pub until: Option<String>,
     /// The number of equal steps, up to 4,000. By default, 1,000.
     pub steps: Option<u16>,
+    /// Plots the readings by their arrival, and not by when they were measured.
+    #[serde(default)]
+    pub arrival_time: bool,
 }
 
-/// One number of a topic over time.
+/// One field of a topic over time.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Plot {
     /// The start of the first step.
@@ -202,26 +213,42 @@ pub struct Plot {
     pub until_ms: i64,
     /// The length of a step.
     pub step_ms: i64,
-    /// The numeric fields of the last readings in the range, in the order of the payload.
+    /// The fields that have numbers or states in the range, up to 200. Those with measured values come first.
     pub fields: Vec<String>,
-    /// One point for each step that has a number.
+    /// The unit of the numbers, or the empty string.
+    pub unit: String,
+    /// If the field has states, such as `OFF` and `ON`, each value is an index of this list. Otherwise it is empty.
+    pub states: Vec<String>,
+    /// The state that holds at the start of the range, if it is known.
+    pub first_state: Option<f64>,
+    /// The time at which that state was reported.
+    pub first_state_ms: i64,
+    /// One point for each step that has a value.
     pub points: Vec<PlotPoint>,
     /// The gaps in the range.
     pub gaps: Vec<ArchiveGap>,
+    /// The parts of the range in which no filter recorded the topic. They can have imported readings.
+    pub unarchived: Vec<ArrivalPeriod>,
     /// Why readings can be missing outside the gaps, or are not plotted.
     pub warnings: Vec<String>,
 }
 
-/// The readings of one step.
+/// The values of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlotPoint {
-    /// The arrival of the first reading.
+    /// The time of the first value.
     pub time_ms: i64,
+    /// The time of the last value.
+    pub last_ms: i64,
+    /// The first value.
+    pub first: f64,
+    /// The last value.
+    pub last: f64,
     /// The lowest value.
     pub min: f64,
     /// The highest value.
     pub max: f64,
-    /// The mean.
+    /// The mean over time, in which each value holds until the next one, or until the step ends.
     pub mean: f64,
     /// The number of values.
     pub count: u64,
@@ -248,7 +275,7 @@ pub struct ArchiveGaps {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ArchivedTopicsQuery {
-    /// Lists only the topics that contain this text.
+    /// Lists only the topics that contain this text in any case, or that match it as a filter.
     pub search: String,
 }
 

@@ -4,6 +4,7 @@
 pub mod clients;
 pub mod dead_letters;
 pub mod devices;
+mod live_samples;
 pub mod page;
 pub mod payload;
 pub mod search;

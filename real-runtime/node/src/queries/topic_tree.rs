@@ -1,5 +1,6 @@
 //! Reads one level of the topic tree, or one value. Each member reports the messages of its own clients.
 
+use super::live_samples;
 use super::page::Pager;
 use super::payload::{PREVIEW_BYTES, as_text};
 use super::search::SearchTerm;
@@ -91,5 +92,6 @@ fn value(record: &TopicRecord, bytes_max: usize, now_ms: u64) -> TopicValue {
         text: as_text(visible, is_truncated).map(str::to_owned),
         is_truncated,
         is_withheld: false,
+        samples: live_samples::read(record.last_ms as i64, visible, is_truncated),
     }
 }

@@ -2,9 +2,9 @@
 //! the writer may seal, add or delete rows between two of them.
 
 use super::error::FileError;
-use super::readings::{BEFORE_ALL, KeyRange, Readings, merged};
+use super::readings::{BEFORE_ALL, KeyRange, Readings, key_before, merged};
 use super::tables::{Tables, Topic};
-use broker_core::internal::archive::{HOUR_MS, HourDigests};
+use broker_core::internal::archive::{ExcludedPeriod, HOUR_MS, HourDigests};
 use std::ops::Range;
 
 /// The size of a batch, unless many topics are read at once. It is that of the largest blocks.
@@ -54,6 +54,46 @@ impl Tables<'_> {
             merged(sealed, unsealed.iter()).all(|reading| readings.push_within(reading, bytes_max));
         let after = readings.last_key().filter(|_| !is_whole).unwrap_or(covered.last);
         Ok(Batch { readings, rest: (after < range.last).then_some(KeyRange { after, ..range }) })
+    }
+
+    /// The longest delay of a reading of `topic`, unless it has rows from schema 1.
+    pub(crate) fn delay_ms(self, topic: Topic<'_>) -> Result<Option<i64>, FileError> {
+        self.extent(topic).map(|extent| extent.unsealed.map(|_| extent.delay_ms))
+    }
+
+    /// The keys that the readings of `period` can have in `topic`.
+    pub(super) fn keys_of(self, topic: Topic<'_>, period: &ExcludedPeriod) -> Result<KeyRange, FileError> {
+        let Range { start, mut end } = period.arrivals;
+        if let Some(times) = &period.times
+            && let Some(delay_ms) = self.delay_ms(topic)?
+        {
+            end = end.min(times.end.saturating_add(delay_ms));
+        }
+        Ok(KeyRange::of(start..end))
+    }
+
+    /// Shortens `range` by its first blocks, as far as they have no sample before `until_ms`.
+    pub(crate) fn skip_later_blocks(
+        self,
+        topic: Topic<'_>,
+        mut range: KeyRange,
+        until_ms: i64,
+    ) -> Result<KeyRange, FileError> {
+        // An earlier block is needed in any case.
+        if range.after.0 < until_ms {
+            return Ok(range);
+        }
+        let extent = self.extent(topic)?;
+        let unsealed = self.unsealed_period(topic, extent)?;
+        let last =
+            unsealed.map_or(range.last, |(first_ms, _)| key_before((first_ms, i64::MIN)).min(range.last));
+        while range.after < last
+            && let Some(header) = self.block_after(topic, extent, range.after)?
+            && header.first_ms - header.delay_ms >= until_ms
+        {
+            range.after = header.last.min(last);
+        }
+        Ok(range)
     }
 
     /// Compares the rows of these `hours` with their digests.

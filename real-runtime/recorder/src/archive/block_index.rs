@@ -22,6 +22,8 @@ pub(super) struct BlockHeader {
     /// The last key of the previous block.
     pub(super) after: Key,
     pub(super) first_ms: i64,
+    /// The longest [`Reading::delay_ms`].
+    pub(super) delay_ms: i64,
     pub(super) rows: i64,
     /// The size of the readings in memory.
     pub(super) bytes: i64,
@@ -35,9 +37,9 @@ impl BlockHeader {
         (self.compressed_bytes + self.compressed_bytes / 14 + 80) as u64
     }
 
-    fn columns(&self) -> [i64; 9] {
-        let BlockHeader { last, after, first_ms, rows, bytes, compressed_bytes, number } = *self;
-        [last.0, last.1, after.0, after.1, first_ms, rows, bytes, compressed_bytes, number]
+    fn columns(&self) -> [i64; 10] {
+        let BlockHeader { last, after, first_ms, delay_ms, rows, bytes, compressed_bytes, number } = *self;
+        [last.0, last.1, after.0, after.1, first_ms, delay_ms, rows, bytes, compressed_bytes, number]
     }
 
     /// The bounds of the IDs of its parts.
@@ -57,15 +59,28 @@ impl Tables<'_> {
         if after >= extent.sealed {
             return Ok(None);
         }
-        let sql = "SELECT last_ms, last_id, after_ms, after_id, first_ms, rows, bytes, compressed_bytes, number, checksum
-                   FROM blocks WHERE topic_id = ? AND (last_ms, last_id) > (?, ?) ORDER BY last_ms, last_id LIMIT 1";
+        let sql = "SELECT last_ms, last_id, after_ms, after_id, first_ms, delay_ms, rows, bytes, compressed_bytes, number,
+                   checksum FROM blocks WHERE topic_id = ? AND (last_ms, last_id) > (?, ?)
+                   ORDER BY last_ms, last_id LIMIT 1";
         let row =
-            self.connection.prepare_cached(sql)?.query_row([topic.id, after.0, after.1], integers::<10>);
+            self.connection.prepare_cached(sql)?.query_row([topic.id, after.0, after.1], integers::<11>);
         let intact = row.optional()?.filter(|[columns @ .., checksum]| *checksum == topic.checksum(columns));
         let header = intact.map(
-            |[last_ms, last_id, after_ms, after_id, first_ms, rows, bytes, compressed_bytes, number, _]| {
+            |[
+                last_ms,
+                last_id,
+                after_ms,
+                after_id,
+                first_ms,
+                delay_ms,
+                rows,
+                bytes,
+                compressed_bytes,
+                number,
+                _,
+            ]| {
                 let (last, after) = ((last_ms, last_id), (after_ms, after_id));
-                BlockHeader { last, after, first_ms, rows, bytes, compressed_bytes, number }
+                BlockHeader { last, after, first_ms, delay_ms, rows, bytes, compressed_bytes, number }
             },
         );
         match header {
@@ -110,6 +125,7 @@ impl Tables<'_> {
             last: readings[readings.len() - 1].key,
             after,
             first_ms: readings[0].key.0,
+            delay_ms: readings.iter().map(|reading| reading.delay_ms()).max().unwrap_or(0),
             rows: readings.len() as i64,
             bytes: readings.iter().map(|reading| reading.bytes() as i64).sum(),
             compressed_bytes: encoded.len() as i64,
@@ -126,7 +142,7 @@ impl Tables<'_> {
     pub(super) fn save_header(self, topic: Topic<'_>, header: &BlockHeader) -> rusqlite::Result<()> {
         let columns = header.columns();
         let values = [topic.id].into_iter().chain(columns).chain([topic.checksum(&columns)]);
-        let sql = "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+        let sql = "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         self.connection.prepare_cached(sql)?.execute(params_from_iter(values)).map(drop)
     }
 

@@ -1,10 +1,9 @@
 //! Counts the rows that a change of the policy would delete.
 
 use super::error::FileError;
-use super::readings::KeyRange;
 use super::tables::Topic;
 use super::view::ArchiveReader;
-use broker_core::internal::archive::{ReadingCount, RowExclusions};
+use broker_core::internal::archive::{ExcludedPeriod, ReadingCount, RowExclusions};
 use std::ops::ControlFlow;
 
 /// The number of rows between two checks of the time limit.
@@ -22,8 +21,13 @@ impl ArchiveReader {
         for (id, name) in self.read(|tables| tables.topics())? {
             let (exceptions, earlier_readings) = (except.of(&name), count.readings);
             for period in excluded.of(&name) {
-                self.scan(Topic { id, name: &name }, KeyRange::of(period), &mut |reading| {
-                    if !exceptions.iter().any(|period| period.contains(&reading.key.0)) {
+                let topic = Topic { id, name: &name };
+                let keys = self.read(|tables| tables.keys_of(topic, &period))?;
+                self.scan(topic, keys, &mut |reading| {
+                    let has = |period: &ExcludedPeriod| {
+                        period.contains(reading.key.0, || reading.measured().time_ms)
+                    };
+                    if has(&period) && !exceptions.iter().any(has) {
                         count.topics += u64::from(count.readings == earlier_readings);
                         count.readings += 1;
                         count.is_lower_bound = count.readings.is_multiple_of(CHECK_ROWS) && is_late();

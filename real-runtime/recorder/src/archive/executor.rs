@@ -185,7 +185,7 @@ impl StoreExecutor {
         let result = file.read(|path| {
             let view = ArchiveReader::open_own(path)?;
             match job {
-                ReadJob::Page(range) => view.page(&range, &|_| true).map(StoreReply::Page),
+                ReadJob::Page(range) => view.page(&range).map(StoreReply::Page),
                 ReadJob::Verify(hours) => view.verify(hours).map(|()| StoreReply::Done),
                 ReadJob::Count { excluded, except } => {
                     view.count_excluded(&excluded, &except, is_late).map(StoreReply::Count)

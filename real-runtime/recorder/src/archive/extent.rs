@@ -19,6 +19,8 @@ pub(super) static UNSEALED_ROWS: LazyLock<String> = LazyLock::new(|| {
 pub(super) struct Extent {
     /// The last key of the last block, or [`BEFORE_ALL`].
     pub(super) sealed: Key,
+    /// The longest [`Reading::delay_ms`] that the topic has ever had, except in its rows from schema 1.
+    pub(super) delay_ms: i64,
     /// `None` while the topic has rows from schema 1, whose number is unlimited.
     pub(super) unsealed: Option<UnsealedSummary>,
 }
@@ -49,16 +51,16 @@ impl UnsealedSummary {
 }
 
 impl Extent {
-    pub(super) const OF_SCHEMA_1: Extent = Extent { sealed: BEFORE_ALL, unsealed: None };
+    pub(super) const OF_SCHEMA_1: Extent = Extent { sealed: BEFORE_ALL, delay_ms: 0, unsealed: None };
 
     pub(super) fn empty() -> Self {
-        Extent { sealed: BEFORE_ALL, unsealed: Some(UnsealedSummary::default()) }
+        Extent { sealed: BEFORE_ALL, delay_ms: 0, unsealed: Some(UnsealedSummary::default()) }
     }
 
-    fn columns(self) -> [i64; 7] {
+    fn columns(self) -> [i64; 8] {
         let UnsealedSummary { rows, bytes, first_ms, last_ms, key_sum } =
             self.unsealed.unwrap_or(UnsealedSummary { rows: -1, ..UnsealedSummary::default() });
-        [self.sealed.0, self.sealed.1, rows, bytes, first_ms, last_ms, key_sum]
+        [self.sealed.0, self.sealed.1, self.delay_ms, rows, bytes, first_ms, last_ms, key_sum]
     }
 }
 
@@ -69,14 +71,14 @@ impl Tables<'_> {
             return Ok(Extent::OF_SCHEMA_1);
         }
         let sql =
-            "SELECT sealed_ms, sealed_id, rows, bytes, first_ms, last_ms, key_sum, checksum FROM extents
+            "SELECT sealed_ms, sealed_id, delay_ms, rows, bytes, first_ms, last_ms, key_sum, checksum FROM extents
                    WHERE topic_id = ?";
-        match self.connection.prepare_cached(sql)?.query_row([topic.id], integers::<8>).optional()? {
+        match self.connection.prepare_cached(sql)?.query_row([topic.id], integers::<9>).optional()? {
             Some([columns @ .., checksum]) if checksum == topic.checksum(&columns) => {
-                let [sealed_ms, sealed_id, rows, bytes, first_ms, last_ms, key_sum] = columns;
+                let [sealed_ms, sealed_id, delay_ms, rows, bytes, first_ms, last_ms, key_sum] = columns;
                 let unsealed =
                     (rows >= 0).then_some(UnsealedSummary { rows, bytes, first_ms, last_ms, key_sum });
-                Ok(Extent { sealed: (sealed_ms, sealed_id), unsealed })
+                Ok(Extent { sealed: (sealed_ms, sealed_id), delay_ms, unsealed })
             }
             None if self.topics()?.iter().all(|(id, _)| *id != topic.id) => Ok(Extent::empty()),
             _ => Err(FileError::damaged("a topic does not match its checksum")),
@@ -92,7 +94,7 @@ impl Tables<'_> {
         if self.has_blocks {
             let columns = extent.columns();
             let values = [topic.id].into_iter().chain(columns).chain([topic.checksum(&columns)]);
-            let sql = "INSERT OR REPLACE INTO extents VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)";
+            let sql = "INSERT OR REPLACE INTO extents VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
             self.connection.prepare_cached(sql)?.execute(params_from_iter(values))?;
         }
         Ok(())

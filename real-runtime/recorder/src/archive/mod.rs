@@ -14,7 +14,6 @@ mod block;
 mod block_index;
 mod count;
 mod directory;
-mod download;
 mod error;
 mod executor;
 mod extent;

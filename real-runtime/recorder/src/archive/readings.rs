@@ -3,6 +3,7 @@
 use broker_core::internal::archive::{Digest, Row, row_checksum};
 use bytes::Bytes;
 use bytestring::ByteString;
+use quorate_samples::RawReading;
 use std::ops::Range;
 
 /// The arrival time and the ID, which order the readings of a topic.
@@ -19,7 +20,7 @@ pub(crate) struct KeyRange {
 }
 
 impl KeyRange {
-    pub(super) const ALL: KeyRange = KeyRange { after: BEFORE_ALL, last: (i64::MAX, i64::MAX) };
+    pub(crate) const ALL: KeyRange = KeyRange { after: BEFORE_ALL, last: (i64::MAX, i64::MAX) };
 
     /// The keys of these arrival times.
     pub(crate) fn of(period: Range<i64>) -> Self {
@@ -44,6 +45,15 @@ pub(crate) struct Reading<'a> {
     pub(crate) retain: bool,
     pub(crate) properties: Option<&'a str>,
     pub(crate) payload: &'a [u8],
+    /// The measured time, if a block has stored it.
+    pub(crate) stored_time: Option<MeasuredTime>,
+}
+
+/// See [`quorate_samples::time::ReadingTimes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MeasuredTime {
+    pub(crate) time_ms: i64,
+    pub(crate) is_batch: bool,
 }
 
 impl<'a> Reading<'a> {
@@ -55,10 +65,31 @@ impl<'a> Reading<'a> {
             retain,
             properties: row.properties.as_deref(),
             payload: &row.payload,
+            stored_time: None,
         }
     }
 
-    pub(super) fn to_row(self, topic: &ByteString) -> Row {
+    pub(crate) fn raw(self) -> RawReading<'a> {
+        RawReading { arrived_ms: self.key.0, properties: self.properties, payload: self.payload }
+    }
+
+    pub(crate) fn measured(self) -> MeasuredTime {
+        self.stored_time.unwrap_or_else(|| {
+            let times = self.raw().times();
+            MeasuredTime { time_ms: times.time_ms, is_batch: times.batch_from_ms.is_some() }
+        })
+    }
+
+    /// The time from its earliest sample to its arrival. It is at least 1 if any sample has another time.
+    pub(crate) fn delay_ms(self) -> i64 {
+        let first_ms = match self.stored_time {
+            Some(MeasuredTime { time_ms, is_batch: false }) => time_ms,
+            _ => self.raw().times().first_ms(),
+        };
+        (self.key.0 - first_ms).max((self.key.0 != first_ms).into())
+    }
+
+    pub(crate) fn to_row(self, topic: &ByteString) -> Row {
         let Reading { key: (arrived_ms, id), qos, retain, .. } = self;
         let (properties, payload) =
             (self.properties.map(str::to_owned), Bytes::copy_from_slice(self.payload));
@@ -93,11 +124,14 @@ struct Entry {
     qos: u8,
     retain: bool,
     has_properties: bool,
+    /// The fields of the stored time. They are apart, which saves eight bytes.
+    time_ms: i64,
+    is_batch: Option<bool>,
     properties_end: u32,
     payload_end: u32,
 }
 
-const ENTRY_BYTES: usize = 32;
+const ENTRY_BYTES: usize = 40;
 
 impl Readings {
     pub(crate) fn len(&self) -> usize {
@@ -113,7 +147,7 @@ impl Readings {
     }
 
     pub(crate) fn get(&self, index: usize) -> Option<Reading<'_>> {
-        let Entry { key, qos, retain, has_properties, properties_end, payload_end } =
+        let Entry { key, qos, retain, has_properties, time_ms, is_batch, properties_end, payload_end } =
             *self.entries.get(index)?;
         let previous = index.checked_sub(1).map(|previous| &self.entries[previous]);
         let (properties_start, payload_start) =
@@ -121,10 +155,11 @@ impl Readings {
         let properties =
             has_properties.then(|| &self.properties[properties_start as usize..properties_end as usize]);
         let payload = &self.payloads[payload_start as usize..payload_end as usize];
-        Some(Reading { key, qos, retain, properties, payload })
+        let stored_time = is_batch.map(|is_batch| MeasuredTime { time_ms, is_batch });
+        Some(Reading { key, qos, retain, properties, payload, stored_time })
     }
 
-    pub(super) fn last_key(&self) -> Option<Key> {
+    pub(crate) fn last_key(&self) -> Option<Key> {
         self.entries.last().map(|entry| entry.key)
     }
 
@@ -138,17 +173,30 @@ impl Readings {
         (start..end).filter_map(|index| self.get(index))
     }
 
-    pub(crate) fn push(&mut self, Reading { key, qos, retain, properties, payload }: Reading<'_>) {
+    pub(crate) fn push(
+        &mut self,
+        Reading { key, qos, retain, properties, payload, stored_time }: Reading<'_>,
+    ) {
         self.properties.push_str(properties.unwrap_or_default());
         self.payloads.extend_from_slice(payload);
         let [properties_end, payload_end] = [self.properties.len(), self.payloads.len()]
             .map(|len| u32::try_from(len).expect("a batch is smaller than 4 GiB"));
         let has_properties = properties.is_some();
-        self.entries.push(Entry { key, qos, retain, has_properties, properties_end, payload_end });
+        let (time_ms, is_batch) = (stored_time.map_or(0, |it| it.time_ms), stored_time.map(|it| it.is_batch));
+        self.entries.push(Entry {
+            key,
+            qos,
+            retain,
+            has_properties,
+            time_ms,
+            is_batch,
+            properties_end,
+            payload_end,
+        });
     }
 
     /// Appends `reading` if it fits into `bytes_max`, or is the first. Returns whether it does.
-    pub(super) fn push_within(&mut self, reading: Reading<'_>, bytes_max: usize) -> bool {
+    pub(crate) fn push_within(&mut self, reading: Reading<'_>, bytes_max: usize) -> bool {
         let fits = self.is_empty() || self.bytes() + reading.bytes() <= bytes_max;
         if fits {
             self.push(reading);

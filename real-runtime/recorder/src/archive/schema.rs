@@ -58,10 +58,10 @@ CREATE TABLE state (
 pub(super) const BLOCK_TABLES: &str = r#"
 CREATE TABLE extents (
     topic_id INTEGER PRIMARY KEY,
-    sealed_ms, sealed_id, rows, bytes, first_ms, last_ms, key_sum, checksum
+    sealed_ms, sealed_id, delay_ms, rows, bytes, first_ms, last_ms, key_sum, checksum
 );
 CREATE TABLE blocks (
-    topic_id, last_ms, last_id, after_ms, after_id, first_ms, rows, bytes, compressed_bytes, number, checksum,
+    topic_id, last_ms, last_id, after_ms, after_id, first_ms, delay_ms, rows, bytes, compressed_bytes, number, checksum,
     PRIMARY KEY (topic_id, last_ms, last_id)
 ) WITHOUT ROWID;
 CREATE TABLE parts (id INTEGER PRIMARY KEY, bytes BLOB NOT NULL);
@@ -72,6 +72,16 @@ CREATE VIEW readings AS
     SELECT * FROM "readings (this file is compressed; convert it with: quorate export FILE -o plain.db)";
 PRAGMA user_version = 2;
 "#;
+
+/// The addition to schema 1 that a download has.
+pub(super) const TIME_COLUMN: &str = "
+ALTER TABLE messages ADD COLUMN time_ms INTEGER;
+CREATE VIEW timed_readings AS
+    SELECT messages.id AS id, name AS topic, time_ms, arrived_ms,
+        CASE WHEN is_text THEN CAST(payload AS TEXT) ELSE payload END AS payload,
+        qos, retain, properties
+    FROM messages JOIN topics ON topics.id = topic_id;
+";
 
 /// Creates the tables of schema 1 in an empty file, atomically.
 pub(super) fn create(connection: &Connection) -> rusqlite::Result<()> {

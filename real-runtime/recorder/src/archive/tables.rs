@@ -179,6 +179,7 @@ pub(super) fn verified_reading<'r>(
         retain: columns.get(3)?,
         properties: columns.get_ref(5)?.as_str_or_null().map_err(|_| damaged())?,
         payload: columns.get_ref(6)?.as_bytes().map_err(|_| damaged())?,
+        stored_time: None,
     };
     (reading.checksum(topic) == columns.get::<_, i32>(4)?).then_some(reading).ok_or_else(damaged)
 }

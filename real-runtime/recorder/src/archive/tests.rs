@@ -62,7 +62,7 @@ fn rows(count: i64, payload_bytes: usize) -> Vec<Row> {
 fn read(path: &Path) -> Vec<Row> {
     let (view, mut range, mut rows) = (ArchiveReader::open(path).unwrap(), RowRange::ALL, Vec::new());
     loop {
-        let page = view.page(&range, &|_| true).unwrap();
+        let page = view.page(&range).unwrap();
         rows.extend(page.rows);
         range.after = page.next;
         if range.after.is_none() {
@@ -225,6 +225,7 @@ fn deleted_and_expired_rows_free_their_space() {
     policy.filters.push(ArchiveFilter { filter: "lab/2".to_owned(), ..policy.filters[0].clone() });
     (policy.filters[0].keep_s, policy.retention_ms) = (Some(60), all[27_001].arrived_ms);
     policy.deletions.push(Deletion {
+        arrival_time: None,
         filter: "+/1".to_owned(),
         since_ms: 0,
         until_ms: all[29_000].arrived_ms,

@@ -53,7 +53,7 @@ impl ArchiveReader {
     }
 
     /// Passes the readings of `range` to `visit`, with a transaction for each batch.
-    pub(crate) fn scan(
+    pub(super) fn scan(
         &self,
         topic: Topic<'_>,
         range: KeyRange,
@@ -74,12 +74,8 @@ impl ArchiveReader {
         Ok(())
     }
 
-    /// The next rows of `range` whose topic `is_selected`.
-    pub(super) fn page(
-        &self,
-        range: &RowRange,
-        is_selected: &dyn Fn(&str) -> bool,
-    ) -> Result<RowPage, FileError> {
+    /// The next rows of `range`.
+    pub(super) fn page(&self, range: &RowRange) -> Result<RowPage, FileError> {
         self.read(|tables| {
             let (mut page, mut bytes) = (RowPage::default(), 0);
             for (id, name) in tables.topics()? {
@@ -90,19 +86,13 @@ impl ArchiveReader {
                     _ => {}
                 }
                 let mut last = keys.after;
-                if is_selected(&name) {
-                    let topic = name.as_str().into();
-                    self.scan(Topic { id, name: &name }, keys, &mut |reading| {
-                        let row = reading.to_row(&topic);
-                        (last, bytes) = (reading.key, bytes + row.bytes());
-                        page.rows.push(row);
-                        if bytes < RowPage::BYTES {
-                            ControlFlow::Continue(())
-                        } else {
-                            ControlFlow::Break(())
-                        }
-                    })?;
-                }
+                let topic = name.as_str().into();
+                self.scan(Topic { id, name: &name }, keys, &mut |reading| {
+                    let row = reading.to_row(&topic);
+                    (last, bytes) = (reading.key, bytes + row.bytes());
+                    page.rows.push(row);
+                    if bytes < RowPage::BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                })?;
                 bytes += TOPIC_BYTES;
                 if bytes >= RowPage::BYTES {
                     page.next = Some(RowCursor { topic: name, arrived_ms: last.0, id: last.1 });

@@ -6,15 +6,15 @@
 //! |---|---|
 //! | the column `time` | `2027-01-31 08:00:00.120`, in the zone of `--time-zone` |
 //! | a field in ISO 8601, such as `"2027-01-31T08:00:00Z"` | the same form. A time without an offset is not shifted |
-//! | a number that was sent as text, such as `"34.9"`, `" 09.5"` or `+5` | the number |
+//! | a number that was sent as text, such as `"34.9"`, `" 09.5"` or `+5` | the number, as in every layout except `--raw` |
 //! | a likely identifier, such as `"007"`, `"12E3"`, `"+4930123"`, or more than 15 digits | text; leading zeros cause a warning |
 //! | `"21.5 °C"`, `"01/02/2027"` | text, with a warning |
 
-use super::cell::{Cell, is_non_finite};
 use super::findings::ExportWarning;
-use super::numeric_text::{NumericText, is_long_integer};
 use super::table::{TableFormat, TableLayout};
 use super::{spreadsheet, time};
+use quorate_samples::cell::{Cell, is_non_finite};
+use quorate_samples::numeric_text::{NumericText, is_long_integer};
 
 /// The treatment of one value.
 pub(super) struct ValueConversion {
@@ -62,15 +62,12 @@ impl ValueConversion {
             is_number: Some(true),
         };
         match NumericText::parse(text) {
-            Some(NumericText::Number(value)) if layout.is_for_excel() => {
+            Some(NumericText::Number(value)) if !layout.is_raw => {
                 number(value, Some(ExportWarning::ConvertedNumber))
-            }
-            Some(NumericText::Number(_)) if is_csv && !layout.is_raw => {
-                ValueConversion::noted(ExportWarning::NumberAsText)
             }
             Some(NumericText::Comma(value)) if layout.reads_decimal_commas => number(value, None),
             Some(NumericText::Comma(_)) => ValueConversion::noted(ExportWarning::Comma),
-            Some(NumericText::WithUnit) if layout.is_for_excel() => {
+            Some(NumericText::WithUnit(..)) if layout.is_for_excel() => {
                 ValueConversion::noted(ExportWarning::NumberWithUnit)
             }
             Some(NumericText::Padded) if layout.is_for_excel() => {

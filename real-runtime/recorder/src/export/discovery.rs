@@ -3,10 +3,10 @@
 //! Some payloads are large tables, and some use data such as timestamps as their keys. If there are too many
 //! fields, those lose their columns first, so that ordinary sensors keep theirs.
 
-use super::cell::scan_json;
 use super::fields::{FieldColumns, walk};
-use super::payload::{self, DecodedPayload};
-use super::senml;
+use super::payload::DecodedPayload;
+use quorate_samples::json::scan_json;
+use quorate_samples::{senml, text};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits on the number of discovered fields, and on the total length of their names.
@@ -60,7 +60,7 @@ impl ColumnDiscovery {
         // Reading the shape validates the text, so an ordinary payload is parsed only once.
         if let Some(json) = payload.readable().filter(|text| self.read_shape(text)) {
             self.add_json(topic_index, json);
-        } else if let Some(json) = payload::json(&payload.cell()).filter(|json| self.read_shape(json)) {
+        } else if let Some(json) = text::json(&payload.cell()).filter(|json| self.read_shape(json)) {
             self.add_json(topic_index, &json);
         }
     }
@@ -89,7 +89,7 @@ impl ColumnDiscovery {
             self.add_names(topic_index, field_names(json, true));
         }
         // An array may be a SenML pack, whose names are values.
-        let may_be_pack = self.has_elements && json.starts_with('[') && json.contains('{');
+        let may_be_pack = json.starts_with('[') && json.contains('{');
         if !may_be_pack && self.shape.len() <= SHAPE_BYTES_MAX {
             if self.ranked_shapes.len() == SHAPES_MAX {
                 self.ranked_shapes.clear();
@@ -148,10 +148,10 @@ impl ColumnDiscovery {
 /// `has_elements` its elements are further fields.
 pub(super) fn field_names(json: &str, has_elements: bool) -> Option<BTreeSet<String>> {
     let mut names = BTreeSet::new();
-    if !has_elements && json.starts_with('[') {
+    let pack = senml::resolve(json);
+    if !has_elements && pack.is_none() && json.starts_with('[') {
         return Some(names);
     }
-    let pack = senml::resolve(json);
     let mut bytes = 0;
     let mut fits = true;
     walk(pack.as_ref().map_or(json, |pack| &pack.json), &mut |name, value| {

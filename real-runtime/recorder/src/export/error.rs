@@ -20,7 +20,7 @@ pub(super) enum ExportError {
     /// The database file has no tables.
     Empty,
     Database(SchemaError),
-    /// An arrival time is outside the calendar.
+    /// A time is outside the calendar.
     InvalidTime(i64),
     UnorderedIndex,
     Archive(FileError),
@@ -31,6 +31,8 @@ pub(super) enum ExportError {
     /// The output file cannot be created.
     Create(io::Error),
     Write(io::Error),
+    /// The client has gone.
+    Cancelled,
     /// The consumer of the messages has failed.
     Consumer(Failure),
 }
@@ -38,6 +40,12 @@ pub(super) enum ExportError {
 impl From<rusqlite::Error> for ExportError {
     fn from(error: rusqlite::Error) -> Self {
         ExportError::Database(error.into())
+    }
+}
+
+impl From<FileError> for ExportError {
+    fn from(error: FileError) -> Self {
+        ExportError::Archive(error)
     }
 }
 
@@ -85,6 +93,7 @@ impl ExportError {
             ExportError::Open(error) => {
                 format!("{error}; the first argument must be the file that `quorate recorder` writes, or an archive's file")
             }
+            ExportError::Cancelled => "the client has gone".to_owned(),
             ExportError::UnorderedIndex => format!("its index is damaged; {REPAIR}"),
             ExportError::Archive(error @ FileError::Damaged(_)) => {
                 format!("{error}; use another copy, or save the intact readings with `quorate archive import`")

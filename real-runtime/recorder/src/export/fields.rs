@@ -3,7 +3,8 @@
 //! A field's name is its path, joined with dots. A key may contain dots itself, as in `pm2.5`. If two paths
 //! in a payload have the same name, the one with the longer first key wins. Of two equal keys, the last wins.
 
-use super::cell::{Cell, scan_json, unquote};
+use quorate_samples::cell::Cell;
+use quorate_samples::json::{scan_json, unquote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -18,7 +19,7 @@ pub enum FieldSelection {
     Named(Vec<String>),
     /// All fields of the exported objects, sorted by name. The messages are read twice.
     All,
-    /// Like `All`, and also each element of an array and each measurement of a SenML pack.
+    /// Like `All`, and also each element of an array. A batch stays one row.
     AllWithElements,
 }
 

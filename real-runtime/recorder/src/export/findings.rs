@@ -31,7 +31,6 @@ pub(super) enum ExportWarning {
     RepeatedMeasurement,
     OmittedFields,
     ConvertedNumber,
-    NumberAsText,
     Comma,
     NumberWithUnit,
     PaddedInteger,
@@ -91,7 +90,7 @@ impl ExportWarning {
                 "its column has only one of them, and the column payload has all",
             ),
             ExportWarning::Array => (
-                "the elements of a JSON array or a SenML pack have no columns of their own",
+                "the elements of a JSON array have no columns of their own",
                 "rows",
                 "--expand-arrays adds them",
             ),
@@ -111,11 +110,6 @@ impl ExportWarning {
                 "text was written as a number",
                 "cells",
                 "if a column has identifiers or versions such as 1.10, name it in --keep-text",
-            ),
-            ExportWarning::NumberAsText => (
-                "a number was sent as text and has an apostrophe",
-                "cells",
-                "--excel writes it as a number, and --raw omits the apostrophe",
             ),
             ExportWarning::Comma => (
                 "digits with a comma stay text",
@@ -167,7 +161,7 @@ impl ExportWarning {
 
 #[derive(Clone)]
 struct WarningExample {
-    arrived_ms: i64,
+    time_ms: i64,
     topic_index: usize,
     /// The start of the value, which is safe to print.
     value: Box<str>,
@@ -183,7 +177,7 @@ impl WarningTally {
     fn add(&mut self, message: &Message<'_>, value: &[u8]) {
         self.count += 1;
         self.first.get_or_insert_with(|| WarningExample {
-            arrived_ms: message.arrived_ms,
+            time_ms: message.time_ms,
             topic_index: message.topic_index,
             value: excerpt(value).into(),
         });
@@ -267,13 +261,13 @@ impl ExportWarnings {
                 let total = tallies.entry(finding).or_default();
                 total.count += tally.count;
                 total.first =
-                    total.first.take().into_iter().chain(tally.first.clone()).min_by_key(|it| it.arrived_ms);
+                    total.first.take().into_iter().chain(tally.first.clone()).min_by_key(|it| it.time_ms);
             }
         }
         let example = |tally: &WarningTally| {
-            let WarningExample { arrived_ms, topic_index, value } =
+            let WarningExample { time_ms, topic_index, value } =
                 tally.first.as_ref().expect("the count is positive");
-            let (topic, time) = (&selection.topics[*topic_index].name, time::describe(*arrived_ms, zone));
+            let (topic, time) = (&selection.topics[*topic_index].name, time::describe(*time_ms, zone));
             format!("first `{value}` on the topic {topic:?} at {time}")
         };
         let mut warnings = Vec::new();

@@ -1,7 +1,8 @@
-//! Exports recorded messages as CSV or JSON.
+//! Exports recorded messages as CSV, JSON or Parquet, and plots them.
 //!
 //! ```text
-//! reader -> scan -> payload -> row (with fields, conversion) -> table (with spreadsheet) -> destination
+//! reader -> scan -> payload -> row (with fields, conversion) -> table or parquet_table -> destination
+//!               `-> summary or plot (with catalog, steps) ----'
 //! ```
 //!
 //! A value is converted only if it has one plausible meaning. Every repair, and every value that a reader of
@@ -10,15 +11,15 @@
 //! An export covers the messages that were committed when it started. Its memory grows with the number of
 //! selected topics and of gaps, but not with the number of messages. It holds no transaction while it writes.
 
-mod cell;
+mod catalog;
 mod conversion;
+mod database_copy;
 mod destination;
 mod discovery;
 mod error;
 mod fields;
 mod findings;
-mod lenient_json;
-mod numeric_text;
+mod parquet_table;
 mod payload;
 mod plot;
 mod reader;
@@ -26,38 +27,42 @@ mod request;
 mod row;
 mod sample;
 mod scan;
-mod senml;
 mod spreadsheet;
+mod steps;
+mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
 mod time;
 mod warnings;
 
+pub use database_copy::copy_archive;
 pub use fields::FieldSelection;
 pub use plot::plot;
 pub use request::ExportRequest;
 pub use sample::create_sample;
+pub use steps::StepLength;
 pub use table::{TableFormat, TableLayout};
 pub use time::{
     TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone, resolve_local_day,
 };
 pub use warnings::describe_gap;
 
-use crate::archive::ArchiveReader;
-use broker_core::internal::archive::{CopyState, LATEST_MS, Row, RowRange};
+use broker_core::internal::archive::{CopyState, Row};
 use destination::ExportDestination;
 use discovery::ColumnDiscovery;
 use error::ExportError;
 use fields::FieldColumns;
+use parquet_table::{ColumnTypes, ParquetWriter};
 use payload::PayloadDecoder;
 use quorate_common::error::Failure;
 use reader::DbReader;
 use row::RowBuilder;
-use scan::MessageSelection;
+use scan::{MessageSelection, ScanOrder, ScanOutcome, ScanRequest};
 use std::io::{self, Write};
 use std::path::Path;
-use table::TableWriter;
+use summary::Summary;
+use table::{Table, TableWriter};
 
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 ///
@@ -92,44 +97,6 @@ pub fn run_in_node(
     result.map_err(ExportError::into_node_failure)
 }
 
-/// Writes the selected readings of an archive to the new SQLite file `target`, which has no blocks. Returns warnings.
-/// The archive `is_own` if this process is writing it. See [`ArchiveReader::copy_to`] for the `limits`.
-///
-/// # Errors
-/// If a file cannot be used, or a limit is reached.
-pub fn copy_archive(
-    request: &ExportRequest,
-    (is_own, is_visible): (bool, &dyn Fn(&str) -> bool),
-    target: &Path,
-    limits: (u64, &dyn Fn() -> bool),
-) -> Result<Vec<String>, Failure> {
-    let path = &request.database;
-    let copy = || {
-        let reader = if is_own { DbReader::open_own(path) } else { DbReader::open(path) }?;
-        if !reader.is_archive {
-            return Err(ExportError::NotArchive);
-        }
-        let TimeRange { since_ms, until_ms } = request.range;
-        let range =
-            RowRange { since_ms: since_ms.max(0), until_ms: until_ms.min(LATEST_MS + 1), after: None };
-        let is_selected = |topic: &str| is_visible(topic) && request.selects(topic);
-        let view = if is_own { ArchiveReader::open_own(path) } else { ArchiveReader::open(path) };
-        let gaps = view.and_then(|view| view.copy_to(target, range, &is_selected, limits));
-        let gaps = gaps.map_err(ExportError::Archive)?;
-        let selection = MessageSelection::find(
-            &reader,
-            &request.filters,
-            &request.exceptions,
-            request.range,
-            is_visible,
-        )?;
-        warnings::of_selection(&reader, &selection, &gaps, &request.layout.zone)
-    };
-    copy().map_err(|error| {
-        if is_own { error.into_node_failure() } else { error.into_failure(path, &target.display()) }
-    })
-}
-
 /// Refuses an `output` that is a database, or part of one. `None` is standard output.
 ///
 /// # Errors
@@ -149,18 +116,15 @@ pub(crate) fn scan_file(
     visit: &mut dyn FnMut(Row) -> Result<(), Failure>,
 ) -> Result<Vec<String>, Failure> {
     let mut scan = || {
-        let (reader, range) = (DbReader::open(path)?, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX });
-        let selection = MessageSelection::find(&reader, &[], &[], range, &|_| true)?;
-        for (index, topic) in selection.topics.iter().enumerate() {
-            let topic = bytestring::ByteString::from(&*topic.name);
-            selection.scan_topics(&reader, index..index + 1, &mut |message| {
-                let scan::Message { arrived_ms, qos, retain, .. } = *message;
-                let (properties, payload) =
-                    (message.properties.map(str::to_owned), message.payload.to_vec().into());
-                visit(Row { topic: topic.clone(), arrived_ms, id: 0, qos, retain, properties, payload })
-                    .map_err(ExportError::Consumer)
-            })?;
-        }
+        let (reader, range) = (DbReader::open(path)?, TimeRange::ALL);
+        let request = ScanRequest { filters: &[], exceptions: &[], range, order: ScanOrder::Arrival };
+        let selection = MessageSelection::find(&reader, request, &|_| true)?;
+        let topics =
+            Vec::from_iter(selection.topics.iter().map(|topic| bytestring::ByteString::from(&*topic.name)));
+        selection.scan_unordered(&reader, &mut |message| {
+            visit(Row { id: 0, ..message.reading.to_row(&topics[message.topic_index]) })
+                .map_err(ExportError::Consumer)
+        })?;
         let gaps = warnings::gaps(&reader, range, &[], &jiff::tz::TimeZone::UTC)?;
         Ok(gaps.into_iter().chain(reader.missing_log()?).collect())
     };
@@ -174,7 +138,12 @@ struct PreparedExport<'a> {
     /// The state of an archive before the first message was read.
     state_before: CopyState,
     selection: MessageSelection,
-    rows: RowBuilder<'a>,
+    rows: RowSource<'a>,
+}
+
+enum RowSource<'a> {
+    Messages(RowBuilder<'a>),
+    Samples(Summary<'a>),
 }
 
 impl<'a> PreparedExport<'a> {
@@ -188,13 +157,17 @@ impl<'a> PreparedExport<'a> {
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
         let state_before = warnings::archive_state(&reader)?;
-        let selection = MessageSelection::find(
-            &reader,
-            &request.filters,
-            &request.exceptions,
-            request.range,
-            is_visible,
-        )?;
+        let is_summary = request.every.is_some() || request.is_wide;
+        let has_samples = match &request.fields {
+            FieldSelection::Named(names) => is_summary || !names.is_empty(),
+            FieldSelection::All => true,
+            FieldSelection::AllWithElements => false,
+        };
+        let selection = MessageSelection::find(&reader, request.scan(has_samples), is_visible)?;
+        if is_summary {
+            let rows = RowSource::Samples(Summary::discover(request, &reader, &selection)?);
+            return Ok(PreparedExport { request, reader, state_before, selection, rows });
+        }
         let topics = selection.topics.len();
         let (has_omitted_fields, columns) = match &request.fields {
             FieldSelection::Named(names) => (false, FieldColumns::named(names)),
@@ -210,19 +183,52 @@ impl<'a> PreparedExport<'a> {
             }
         };
         let rows = RowBuilder::new(&request.layout, &request.fields, columns, has_omitted_fields, topics);
-        Ok(PreparedExport { request, reader, state_before, selection, rows })
+        Ok(PreparedExport { request, reader, state_before, selection, rows: RowSource::Messages(rows) })
     }
 
     fn write(&mut self, output: &mut dyn Write, is_terminal: bool) -> Result<Vec<String>, ExportError> {
-        let PreparedExport { request, reader, state_before, selection, rows } = self;
-        let zone = &request.layout.zone;
-        let mut table = TableWriter::start(output, &request.layout, rows.columns.names(), is_terminal)?;
-        let mut decoder = PayloadDecoder::new(reader, selection);
-        let outcome = selection
-            .scan(reader, &mut |message| rows.write(message, &decoder.decode(message)?, &mut table))?;
-        table.finish()?;
-        let mut warnings = warnings::collect(reader, selection, state_before, outcome, &rows.columns, zone)?;
-        warnings.extend(rows.findings.warnings(rows.columns.names(), selection, zone));
+        let layout = &self.request.layout;
+        let names = match &self.rows {
+            RowSource::Messages(rows) => rows.names(),
+            RowSource::Samples(summary) => summary.columns(&self.selection),
+        };
+        let outcome = if layout.format != TableFormat::Parquet {
+            let mut table = TableWriter::start(output, layout, &names, is_terminal)?;
+            self.write_rows(&mut table).and_then(|outcome| table.finish().map(|()| outcome))?
+        } else if is_terminal {
+            return Err(ExportError::Consumer(Failure::usage(request::PARQUET_IS_BINARY)));
+        } else {
+            let mut types = ColumnTypes::new(names.len());
+            self.write_rows(&mut types)?;
+            if let RowSource::Messages(rows) = &mut self.rows {
+                rows.restart();
+            }
+            let mut table = ParquetWriter::start(output, &names, &types)?;
+            self.write_rows(&mut table).and_then(|outcome| table.finish().map(|()| outcome))?
+        };
+        let mut warnings =
+            warnings::collect(&self.reader, &self.selection, &self.state_before, outcome, &layout.zone)?;
+        match &self.rows {
+            _ if !outcome.has_messages => {}
+            RowSource::Messages(rows) => {
+                warnings.extend(rows.columns.absent().map(|name| {
+                    format!("no exported message has the JSON field {name:?}; --all-fields shows the existing fields")
+                }));
+                warnings.extend(rows.findings.warnings(rows.columns.names(), &self.selection, &layout.zone));
+            }
+            RowSource::Samples(summary) => warnings.extend_from_slice(&summary.warnings),
+        }
         Ok(warnings)
+    }
+
+    fn write_rows(&mut self, table: &mut dyn Table) -> Result<ScanOutcome, ExportError> {
+        let PreparedExport { reader, selection, rows, .. } = self;
+        match rows {
+            RowSource::Messages(rows) => {
+                let mut decoder = PayloadDecoder::new(reader, selection);
+                selection.scan(reader, &mut |message| rows.write(message, &decoder.decode(message)?, table))
+            }
+            RowSource::Samples(summary) => summary.write(reader, selection, table),
+        }
     }
 }

@@ -8,17 +8,12 @@
 //! strings if more of its exported payloads look like them than like binary data. Such a payload has at least
 //! two bytes of text and one NUL, or at least four bytes of text and several. To decide that, each pass reads
 //! the topic once more.
-//!
-//! A payload is binary if it is not UTF-8, or has a control character other than a tab or a line break.
 
-use super::cell::{Cell, has_control};
 use super::error::ExportError;
-use super::lenient_json;
 use super::reader::DbReader;
 use super::scan::{Message, MessageSelection};
-use std::borrow::Cow;
-
-const BYTE_ORDER_MARK: &str = "\u{feff}";
+use quorate_samples::cell::Cell;
+use quorate_samples::text::{BYTE_ORDER_MARK, as_text, repair_json, without_padding};
 
 pub(super) struct DecodedPayload<'a> {
     /// The exact text, unless the payload is binary.
@@ -35,15 +30,6 @@ impl DecodedPayload<'_> {
     /// The repaired text, or else the exact text.
     pub(super) fn readable(&self) -> Option<&str> {
         self.repaired.as_deref().or(self.text)
-    }
-}
-
-/// The JSON object or array in the cell of a payload. It is owned if the payload is not valid JSON.
-pub(super) fn json<'a>(payload: &'a Cell<'_>) -> Option<Cow<'a, str>> {
-    match payload {
-        Cell::Json(json) if json.starts_with(['{', '[']) => Some(Cow::Borrowed(json)),
-        Cell::Text(text) => lenient_json::parse(text).map(Cow::Owned),
-        _ => None,
     }
 }
 
@@ -107,29 +93,4 @@ fn c_string_evidence(payload: &[u8]) -> i64 {
         // A small integer in little-endian order also has several trailing zeros.
         _ => -1,
     }
-}
-
-/// The text of `payload`, or `None` if it is binary.
-pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
-    std::str::from_utf8(payload).ok().filter(|text| !has_control(text))
-}
-
-pub(super) fn without_padding(mut bytes: &[u8]) -> &[u8] {
-    while let [rest @ .., 0] = bytes {
-        bytes = rest;
-    }
-    bytes
-}
-
-/// Recovers JSON with trailing NUL bytes or Latin-1 characters. Only JSON with a key is evidence of text.
-pub(super) fn repair_json(payload: &[u8]) -> Option<String> {
-    let bytes = without_padding(payload.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(payload));
-    let mut text = String::new();
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().copied().map(char::from));
-    }
-    let has_key = !has_control(&text)
-        && json(&Cell::from_payload(&text)).is_some_and(|json| json.contains('{') && json.contains(':'));
-    has_key.then_some(text)
 }

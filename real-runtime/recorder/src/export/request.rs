@@ -1,13 +1,17 @@
 //! The validated options of an export, from the command line or from a URL.
 
 use super::fields::FieldSelection;
+use super::scan::{ScanOrder, ScanRequest};
+use super::steps::StepLength;
 use super::table::{TableFormat, TableLayout};
 use super::time::{TimeRange, parse_zone};
-use broker_core::{TopicFilter, TopicName};
+use broker_core::TopicFilter;
 use quorate_common::admin_types::archive::{ExportFormat, ExportQuery};
 use quorate_common::error::Failure;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub(super) const PARQUET_IS_BINARY: &str = "a Parquet file is binary; write it to a file with -o";
 
 /// The messages to export, and their presentation.
 #[derive(Clone, Debug)]
@@ -18,8 +22,14 @@ pub struct ExportRequest {
     pub filters: Vec<TopicFilter>,
     /// A topic must match none of these filters.
     pub exceptions: Vec<TopicFilter>,
-    /// The arrival times to export.
+    /// The times to export.
     pub range: TimeRange,
+    /// The time of the request, at which the latest step ends.
+    pub now_ms: i64,
+    /// The length of the steps of a summary.
+    pub every: Option<StepLength>,
+    /// Whether each topic and field has a column.
+    pub is_wide: bool,
     /// The JSON fields that become columns.
     pub fields: FieldSelection,
     /// The presentation of the rows.
@@ -44,7 +54,15 @@ impl ExportRequest {
             (true, _) => FieldSelection::AllWithElements,
             (false, true) => FieldSelection::All,
         };
+        if (query.every.is_some() || query.wide) && (query.properties || query.expand_arrays) {
+            return Err(Failure::usage(
+                "--every and --wide have no rows for messages; omit --properties and --expand-arrays",
+            ));
+        }
         Ok(ExportRequest {
+            now_ms: now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+            every: query.every.as_deref().map(StepLength::parse).transpose()?,
+            is_wide: query.wide,
             database,
             filters: parse_filters(&selection.filter)?,
             exceptions: parse_filters(&selection.except)?,
@@ -53,6 +71,7 @@ impl ExportRequest {
             layout: TableLayout {
                 format: format(query)?,
                 zone,
+                has_arrival_times: selection.arrival_time,
                 has_properties: query.properties,
                 is_raw: query.raw,
                 reads_decimal_commas: query.read_decimal_commas,
@@ -61,12 +80,14 @@ impl ExportRequest {
         })
     }
 
-    /// Whether the filters and the exceptions select `topic`.
-    pub(super) fn selects(&self, topic: &str) -> bool {
-        // An imported topic can be invalid. No filter matches it.
-        let topic = TopicName::parse(topic.into()).ok();
-        let matches = |filter: &TopicFilter| topic.as_ref().is_some_and(|topic| filter.matches(topic));
-        (self.filters.is_empty() || self.filters.iter().any(matches)) && !self.exceptions.iter().any(matches)
+    /// The messages to read. A batch gives several of them if the table `has_samples`.
+    pub(super) fn scan(&self, has_samples: bool) -> ScanRequest<'_> {
+        let order = match (self.layout.has_arrival_times, has_samples) {
+            (true, _) => ScanOrder::Arrival,
+            (false, false) => ScanOrder::Measurement,
+            (false, true) => ScanOrder::Parts,
+        };
+        ScanRequest { filters: &self.filters, exceptions: &self.exceptions, range: self.range, order }
     }
 }
 
@@ -88,9 +109,11 @@ fn format(query: &ExportQuery) -> Result<TableFormat, Failure> {
             Ok(TableFormat::Csv { is_for_excel: query.excel, has_semicolons: query.semicolon })
         }
         _ if is_for_spreadsheet => {
-            Err(Failure::usage("--excel and --semicolon apply only to CSV; omit them for JSON"))
+            Err(Failure::usage("--excel and --semicolon apply only to CSV; omit them for this format"))
         }
         ExportFormat::Json => Ok(TableFormat::JsonArray),
         ExportFormat::Jsonl => Ok(TableFormat::JsonLines),
+        ExportFormat::Parquet if query.terminal => Err(Failure::usage(PARQUET_IS_BINARY)),
+        ExportFormat::Parquet => Ok(TableFormat::Parquet),
     }
 }

@@ -1,17 +1,22 @@
 //! Turns each message into the cells of a row, and notes every value that could mislead.
 
-use super::cell::Cell;
 use super::conversion::ValueConversion;
 use super::error::ExportError;
 use super::fields::{ExtractedFields, FieldColumns, FieldSelection};
 use super::findings::{ExportWarning, ExportWarnings, SHEET_ROWS_MAX};
 use super::payload::{self, DecodedPayload};
 use super::scan::Message;
-use super::table::{TableFormat, TableLayout, TableWriter};
-use super::{discovery, senml, spreadsheet, time};
+use super::table::{Table, TableFormat, TableLayout};
+use super::{discovery, spreadsheet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_samples::cell::Cell;
+use quorate_samples::{senml, text};
 use std::borrow::Cow;
+
+const FIRST_COLUMNS: &[&str] = &["time", "topic"];
+const PAYLOAD_COLUMNS: &[&str] = &["payload", "payload_base64"];
+const PROPERTY_COLUMNS: &[&str] = &["qos", "retain", "properties", "arrived"];
 
 pub(super) struct RowBuilder<'a> {
     layout: &'a TableLayout,
@@ -22,8 +27,6 @@ pub(super) struct RowBuilder<'a> {
     pub(super) findings: ExportWarnings,
     /// The rows so far, including the header.
     pub(super) rows: u64,
-    /// A buffer for the text of the column `time`.
-    time: String,
     /// For each topic that has had a row, whether its name needs no protection from spreadsheets.
     is_safe_topic: Vec<Option<bool>>,
 }
@@ -44,22 +47,48 @@ impl<'a> RowBuilder<'a> {
             has_omitted_fields,
             findings,
             rows: 1,
-            time: String::new(),
             is_safe_topic: vec![None; topics],
         }
+    }
+
+    /// The names of all columns.
+    pub(super) fn names(&self) -> Vec<String> {
+        // With arrival times in the column `time`, the last property would repeat them.
+        let properties =
+            &PROPERTY_COLUMNS[..PROPERTY_COLUMNS.len() - usize::from(self.layout.has_arrival_times)];
+        let reserved = [FIRST_COLUMNS, PAYLOAD_COLUMNS, properties, &[""]].concat();
+        // A name that has the prefix already gets it again, so that all names stay distinct.
+        let fields = self.columns.names().iter().map(|name| {
+            match reserved.contains(&name.trim_start_matches("payload.")) {
+                true => format!("payload.{name}"),
+                false => name.clone(),
+            }
+        });
+        let last = PAYLOAD_COLUMNS.iter().chain(if self.layout.has_properties { properties } else { &[] });
+        FIRST_COLUMNS
+            .iter()
+            .map(ToString::to_string)
+            .chain(fields)
+            .chain(last.map(ToString::to_string))
+            .collect()
+    }
+
+    /// Forgets the rows so far, before the same ones are written again.
+    pub(super) fn restart(&mut self) {
+        (self.findings, self.rows) =
+            (ExportWarnings::new(self.is_safe_topic.len(), self.columns.names().len()), 1);
     }
 
     pub(super) fn write(
         &mut self,
         message: &Message<'_>,
         payload: &DecodedPayload<'_>,
-        table: &mut TableWriter<'_>,
+        table: &mut dyn Table,
     ) -> Result<(), ExportError> {
         let cell = payload.cell();
         let has_fields = !matches!(self.fields, FieldSelection::Named(names) if names.is_empty());
         let json = if has_fields { self.read_json(message, &cell) } else { None };
-        let pack =
-            json.as_deref().filter(|_| !matches!(self.fields, FieldSelection::All)).and_then(senml::resolve);
+        let pack = json.as_deref().and_then(senml::resolve);
         let ExtractedFields { cells, conflict } =
             self.columns.extract(json.as_deref().into_iter().chain(pack.as_ref().map(|pack| &*pack.json)));
         if let Some(name) = conflict {
@@ -73,7 +102,8 @@ impl<'a> RowBuilder<'a> {
         if let Some(json) = &json {
             self.check_columns(message, json, &cells, pack.as_ref());
         }
-        let is_typed_json = !self.layout.is_raw && !matches!(self.layout.format, TableFormat::Csv { .. });
+        let is_typed_json = !self.layout.is_raw
+            && matches!(self.layout.format, TableFormat::JsonArray | TableFormat::JsonLines);
         if is_typed_json
             && !has_fields
             && matches!(&cell, Cell::Text(text) if payload::resembles_json(text.as_bytes()))
@@ -81,7 +111,9 @@ impl<'a> RowBuilder<'a> {
             self.findings.add(ExportWarning::JsonAsString, message, message.payload);
         }
 
-        self.write_time(message, table)?;
+        if let Some(ambiguous) = table.push_time(message.time_ms)? {
+            self.findings.add(ExportWarning::RepeatedTime, message, ambiguous.as_bytes());
+        }
         let topic = message.topic;
         let is_safe = *self.is_safe_topic[message.topic_index]
             .get_or_insert_with(|| spreadsheet::protect_text(topic) == topic);
@@ -92,44 +124,32 @@ impl<'a> RowBuilder<'a> {
         }
         self.write_payload(message, payload, &cell, table);
         if self.layout.has_properties {
-            self.push(message, &Cell::Number(message.qos.to_string().into()), table);
-            self.push(message, &Cell::Json(if message.retain { "true" } else { "false" }.into()), table);
-            self.push(message, &message.properties.map_or(Cell::Missing, Cell::from_payload), table);
+            self.push(message, &Cell::Number(message.reading.qos.to_string().into()), table);
+            self.push(
+                message,
+                &Cell::Json(if message.reading.retain { "true" } else { "false" }.into()),
+                table,
+            );
+            self.push(message, &message.reading.properties.map_or(Cell::Missing, Cell::from_payload), table);
+            if !self.layout.has_arrival_times {
+                table.push_time(message.reading.key.0)?;
+            }
         }
         self.rows += 1;
         if self.layout.is_for_spreadsheet() && self.rows > SHEET_ROWS_MAX {
             self.findings.add(ExportWarning::ExcessRow, message, message.payload);
         }
-        table.end_row().map_err(ExportError::Write)
+        table.end_row()
     }
 
-    fn push(&mut self, message: &Message<'_>, cell: &Cell<'_>, table: &mut TableWriter<'_>) {
+    fn push(&mut self, message: &Message<'_>, cell: &Cell<'_>, table: &mut dyn Table) {
         if let Some(too_long) = table.push(cell) {
             self.findings.add(ExportWarning::LongCell, message, too_long.as_bytes());
         }
     }
 
-    fn write_time(&mut self, message: &Message<'_>, table: &mut TableWriter<'_>) -> Result<(), ExportError> {
-        let (ms, zone) = (message.arrived_ms, &self.layout.zone);
-        self.time.clear();
-        if !self.layout.is_for_excel() {
-            time::write(ms, zone, &mut self.time).ok_or(ExportError::InvalidTime(ms))?;
-            // The sign of a negative year would start a formula.
-            let time = self.time.as_str();
-            table.push(&if time.starts_with('-') { Cell::Text(time.into()) } else { Cell::SafeText(time) });
-            return Ok(());
-        }
-        let local = time::to_local(ms, zone).ok_or(ExportError::InvalidTime(ms))?;
-        time::write_local(local, &mut self.time);
-        if zone.to_ambiguous_timestamp(local).is_ambiguous() {
-            self.findings.add(ExportWarning::RepeatedTime, message, self.time.as_bytes());
-        }
-        table.push(&Cell::Date(self.time.as_str().into()));
-        Ok(())
-    }
-
     fn read_json<'c>(&mut self, message: &Message<'_>, cell: &'c Cell<'_>) -> Option<Cow<'c, str>> {
-        let json = payload::json(cell);
+        let json = text::json(cell);
         let bytes = cell.text().map_or(message.payload, str::as_bytes);
         if matches!(json, Some(Cow::Owned(_))) {
             self.findings.add(ExportWarning::LenientJson, message, bytes);
@@ -157,7 +177,7 @@ impl<'a> RowBuilder<'a> {
                 self.findings.add(ExportWarning::OmittedFields, message, json.as_bytes());
             }
         }
-        if matches!(self.fields, FieldSelection::All) {
+        if matches!(self.fields, FieldSelection::All) && pack.is_none() {
             let values = cells.iter().filter(|cell| matches!(cell, Cell::Json(_))).filter_map(Cell::text);
             let is_filled_array =
                 |json: &&str| json.strip_prefix('[').is_some_and(|rest| rest.trim_start() != "]");
@@ -178,7 +198,7 @@ impl<'a> RowBuilder<'a> {
         message: &Message<'_>,
         payload: &DecodedPayload<'_>,
         cell: &Cell<'_>,
-        table: &mut TableWriter<'_>,
+        table: &mut dyn Table,
     ) {
         let is_repaired = payload.repaired.is_some();
         let finding = match payload.text {

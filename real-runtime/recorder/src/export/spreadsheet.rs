@@ -7,8 +7,8 @@
 //! comma, semicolon, tab or line break within a cell also gets one, in case the file is opened with the wrong
 //! separator.
 
-use super::cell::{any_byte, has_control, is_non_finite, may_start_control};
 use quorate_common::escape::plain;
+use quorate_samples::cell::{any_byte, has_control, is_non_finite, may_start_control};
 use std::borrow::Cow;
 
 /// The characters that start a formula, and their full-width forms.

@@ -1,26 +1,23 @@
-//! Lays out the columns, and encodes rows as CSV or JSON.
+//! The layout of a table, and its encoding as CSV or JSON.
 
-use super::cell::{self, Cell, any_byte, quote};
 use super::error::ExportError;
 use super::findings::CELL_LEN_MAX;
-use super::spreadsheet;
+use super::{spreadsheet, time};
 use jiff::tz::TimeZone;
 use quorate_common::escape::{escape_json, plain};
+use quorate_samples::cell::{self, Cell, any_byte};
+use quorate_samples::json::quote;
 use std::borrow::Cow;
-use std::io::{self, BufWriter, Write};
+use std::io::{BufWriter, Write};
 
 const BUFFER_BYTES: usize = 64 << 10;
-
-const FIRST_COLUMNS: &[&str] = &["time", "topic"];
-const PAYLOAD_COLUMNS: &[&str] = &["payload", "payload_base64"];
-const PROPERTY_COLUMNS: &[&str] = &["qos", "retain", "properties"];
 
 /// The file format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableFormat {
     /// A header, and a record for each message.
     Csv {
-        /// Whether the file begins with a byte order mark, times are dates, and quoted numbers are numbers.
+        /// Whether the file begins with a byte order mark, and times are dates.
         is_for_excel: bool,
         /// Whether semicolons separate the cells, and numbers have decimal commas.
         has_semicolons: bool,
@@ -29,6 +26,8 @@ pub enum TableFormat {
     JsonLines,
     /// One JSON array, with an object for each message.
     JsonArray,
+    /// Apache Parquet.
+    Parquet,
 }
 
 /// The presentation of the rows.
@@ -38,7 +37,9 @@ pub struct TableLayout {
     pub format: TableFormat,
     /// The zone of the column `time`.
     pub zone: TimeZone,
-    /// Whether to add the columns `qos`, `retain` and `properties`.
+    /// Whether the column `time` has the arrival, and not the measured time.
+    pub has_arrival_times: bool,
+    /// Whether to add the columns `qos`, `retain`, `properties` and `arrived`.
     pub has_properties: bool,
     /// Whether payloads and text stay exactly as they were received.
     pub is_raw: bool,
@@ -58,7 +59,16 @@ impl TableLayout {
     }
 }
 
-/// Writes a table. Each row is one call of `push` for each column, and then `end_row`.
+/// Receives the rows of a table. Each row is one call for each column, and then `end_row`.
+pub(super) trait Table {
+    /// Appends a cell to the row. Returns its final text if that is too long for the intended spreadsheet.
+    fn push(&mut self, cell: &Cell<'_>) -> Option<String>;
+    /// Appends a time to the row. Returns its text if that is ambiguous, because it lacks a zone.
+    fn push_time(&mut self, time_ms: i64) -> Result<Option<String>, ExportError>;
+    fn end_row(&mut self) -> Result<(), ExportError>;
+}
+
+/// Writes a table as text.
 pub(super) struct TableWriter<'a> {
     layout: &'a TableLayout,
     output: BufWriter<&'a mut dyn Write>,
@@ -69,6 +79,8 @@ pub(super) struct TableWriter<'a> {
     row: Vec<u8>,
     cells: usize,
     has_rows: bool,
+    /// A buffer for the text of a time.
+    time: String,
 }
 
 impl<'a> TableWriter<'a> {
@@ -76,22 +88,29 @@ impl<'a> TableWriter<'a> {
     pub(super) fn start(
         output: &'a mut dyn Write,
         layout: &'a TableLayout,
-        fields: &[String],
+        names: &[String],
         is_terminal: bool,
     ) -> Result<Self, ExportError> {
         if layout.is_for_excel() {
             output.write_all("\u{feff}".as_bytes()).map_err(ExportError::Write)?;
         }
-        let names = column_names(fields, layout.has_properties);
         let keys = names.iter().map(|name| format!("{}:", escape_json(&quote(name)))).collect();
         let output = BufWriter::with_capacity(BUFFER_BYTES, output);
-        let mut table =
-            TableWriter { layout, output, is_terminal, keys, row: Vec::new(), cells: 0, has_rows: false };
+        let mut table = TableWriter {
+            layout,
+            output,
+            is_terminal,
+            keys,
+            row: Vec::new(),
+            cells: 0,
+            has_rows: false,
+            time: String::new(),
+        };
         if matches!(layout.format, TableFormat::Csv { .. }) {
             for name in names {
                 table.push(&Cell::Text(name.into()));
             }
-            table.end_row().map_err(ExportError::Write)?;
+            table.end_row()?;
         }
         Ok(table)
     }
@@ -100,13 +119,35 @@ impl<'a> TableWriter<'a> {
         let end = match self.layout.format {
             TableFormat::JsonArray if self.has_rows => "\n]\n",
             TableFormat::JsonArray => "[]\n",
-            TableFormat::JsonLines | TableFormat::Csv { .. } => "",
+            _ => "",
         };
         self.output.write_all(end.as_bytes()).and_then(|()| self.output.flush()).map_err(ExportError::Write)
     }
+}
 
-    /// Appends a cell to the row. Returns its final text if that is too long for the intended spreadsheet.
-    pub(super) fn push(&mut self, cell: &Cell<'_>) -> Option<String> {
+impl Table for TableWriter<'_> {
+    fn push_time(&mut self, time_ms: i64) -> Result<Option<String>, ExportError> {
+        let (zone, mut text, mut ambiguous) = (&self.layout.zone, std::mem::take(&mut self.time), None);
+        text.clear();
+        if self.layout.is_for_excel() {
+            let local = time::to_local(time_ms, zone).ok_or(ExportError::InvalidTime(time_ms))?;
+            time::write_local(local, &mut text);
+            ambiguous = zone.to_ambiguous_timestamp(local).is_ambiguous().then(|| text.clone());
+            self.push(&Cell::Date(text.as_str().into()));
+        } else {
+            time::write(time_ms, zone, &mut text).ok_or(ExportError::InvalidTime(time_ms))?;
+            // The sign of a negative year would start a formula.
+            self.push(&if text.starts_with('-') {
+                Cell::Text(text.as_str().into())
+            } else {
+                Cell::SafeText(&text)
+            });
+        }
+        self.time = text;
+        Ok(ambiguous)
+    }
+
+    fn push(&mut self, cell: &Cell<'_>) -> Option<String> {
         let column = self.cells;
         self.cells += 1;
         let TableFormat::Csv { has_semicolons, .. } = self.layout.format else {
@@ -128,30 +169,19 @@ impl<'a> TableWriter<'a> {
         is_too_long.then(|| text.into_owned())
     }
 
-    pub(super) fn end_row(&mut self) -> io::Result<()> {
+    fn end_row(&mut self) -> Result<(), ExportError> {
         let (before, after) = match self.layout.format {
             TableFormat::JsonArray if self.has_rows => (",\n", "}"),
             TableFormat::JsonArray => ("[\n", "}"),
             TableFormat::JsonLines => ("", "}\n"),
-            TableFormat::Csv { .. } => ("", "\n"),
+            _ => ("", "\n"),
         };
         self.row.extend_from_slice(after.as_bytes());
         let result = self.output.write_all(before.as_bytes()).and_then(|()| self.output.write_all(&self.row));
         self.row.clear();
         (self.cells, self.has_rows) = (0, true);
-        result
+        result.map_err(ExportError::Write)
     }
-}
-
-fn column_names(fields: &[String], has_properties: bool) -> Vec<String> {
-    let reserved = [FIRST_COLUMNS, PAYLOAD_COLUMNS, PROPERTY_COLUMNS, &[""]].concat();
-    // A name that has the prefix already gets it again, so that all names stay distinct.
-    let fields = fields.iter().map(|name| match reserved.contains(&name.trim_start_matches("payload.")) {
-        true => format!("payload.{name}"),
-        false => name.clone(),
-    });
-    let last = PAYLOAD_COLUMNS.iter().chain(if has_properties { PROPERTY_COLUMNS } else { &[] });
-    FIRST_COLUMNS.iter().map(ToString::to_string).chain(fields).chain(last.map(ToString::to_string)).collect()
 }
 
 fn csv_text<'a>(cell: &'a Cell<'_>, is_raw: bool, has_decimal_comma: bool) -> Cow<'a, str> {

@@ -6,11 +6,15 @@ mod excel;
 mod files;
 mod formats;
 mod selection;
+mod summaries;
+mod times;
 
 use super::{
     ExportRequest, FieldSelection, PreparedExport, TableFormat, TableLayout, TimeRange, create_sample,
 };
+use crate::archive::{Store, SyncMode};
 use broker_core::TopicFilter;
+use broker_core::internal::archive::Row;
 use jiff::tz::TimeZone;
 use rusqlite::{Connection, params};
 use std::time::SystemTime;
@@ -31,6 +35,7 @@ impl Fixture {
         let layout = TableLayout {
             format,
             zone: TimeZone::UTC,
+            has_arrival_times: false,
             has_properties: false,
             is_raw: false,
             reads_decimal_commas: false,
@@ -44,6 +49,9 @@ impl Fixture {
                 filters: Vec::new(),
                 exceptions: Vec::new(),
                 range,
+                now_ms: i64::MAX,
+                every: None,
+                is_wide: false,
                 fields: FieldSelection::Named(Vec::new()),
                 layout,
             },
@@ -73,6 +81,37 @@ impl Fixture {
             transaction.execute(insert, params![sensor + 1, payload.as_ref()]).unwrap();
         }
         transaction.commit().unwrap();
+    }
+
+    /// Adds messages with their arrival times.
+    fn add_at(&self, sensor: u32, messages: &[(i64, impl AsRef<str>)]) {
+        let mut connection = self.connect();
+        let transaction = connection.transaction().unwrap();
+        let insert =
+            "INSERT INTO messages (topic_id, arrived_ms, qos, retain, payload) VALUES (?, ?, 1, 0, ?)";
+        for (arrived_ms, payload) in messages {
+            transaction
+                .execute(insert, params![sensor + 1, arrived_ms, payload.as_ref().as_bytes()])
+                .unwrap();
+        }
+        transaction.commit().unwrap();
+    }
+
+    /// The same request for an archive that has imported the messages.
+    fn archived(&self) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let database = dir.path().join("archive.db");
+        let mut store = Store::open(&database, SyncMode::Simulated).unwrap();
+        store.upgrade_if(true).unwrap();
+        let (mut rows, mut id) = (Vec::new(), 0);
+        super::scan_file(&self.request.database, &mut |row| {
+            id += 1;
+            rows.push(Row { id, ..row });
+            Ok(())
+        })
+        .unwrap();
+        rows.chunks(700).for_each(|page| assert!(store.insert(page, false).unwrap() > 0));
+        Fixture { dir, request: ExportRequest { database, ..self.request.clone() } }
     }
 
     fn connect(&self) -> Connection {

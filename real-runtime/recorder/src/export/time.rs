@@ -1,4 +1,4 @@
-//! Parses time zones and time ranges, and formats arrival times.
+//! Parses time zones and time ranges, and formats times.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -6,12 +6,13 @@ use jiff::fmt::temporal::{DateTimeParser, DateTimePrinter};
 use jiff::tz::TimeZone;
 use quorate_common::duration::{self, MILLISECOND};
 use quorate_common::error::Failure;
+use quorate_samples::time::parse_unix_ms;
 use std::time::SystemTime;
 
 const DAYS_PER_MONTH: f64 = 365.25 / 12.0;
 const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
 
-/// A non-empty range of arrival times, which includes its start and excludes its end.
+/// A non-empty range of times, which includes its start and excludes its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
     /// The start, in Unix milliseconds. `i64::MIN` if there is none.
@@ -21,6 +22,12 @@ pub struct TimeRange {
 }
 
 impl TimeRange {
+    pub(super) const ALL: TimeRange = TimeRange { since_ms: i64::MIN, until_ms: i64::MAX };
+
+    pub(super) fn contains(self, time_ms: i64) -> bool {
+        (self.since_ms..self.until_ms).contains(&time_ms)
+    }
+
     /// Parses `--since` and `--until`. Times without an offset are in `zone`.
     ///
     /// # Errors
@@ -35,7 +42,7 @@ impl TimeRange {
             parse_ms(text.trim(), zone, now).ok_or_else(|| {
                 Failure::usage(format!(
                     "{flag} {text:?} is not a time; write an age such as 90min or 7d, today, yesterday, \
-                     2027-01-31, 2027-01-31T08:00 or 2027-01-31T08:00+01:00"
+                     2027-01-31, 2027-01-31T08:00, 2027-01-31T08:00+01:00, or a Unix time"
                 ))
             })
         };
@@ -96,7 +103,10 @@ fn parse_ms(text: &str, zone: &TimeZone, now: SystemTime) -> Option<i64> {
     if let Some(age_ms @ 0..) = parse_age_ms(text) {
         return now.as_millisecond().checked_sub(age_ms.try_into().ok()?);
     }
-    if let Ok(time) = text.parse::<Timestamp>() {
+    // Up to eight digits are a year or a date.
+    if text.bytes().take_while(u8::is_ascii_digit).count() > 8 {
+        return parse_unix_ms(text);
+    } else if let Ok(time) = text.parse::<Timestamp>() {
         return Some(time.as_millisecond());
     }
     let today = zone.to_datetime(now).date();
@@ -112,7 +122,7 @@ fn parse_ms(text: &str, zone: &TimeZone, now: SystemTime) -> Option<i64> {
 }
 
 /// Parses a duration, or a number of weeks.
-fn parse_age_ms(text: &str) -> Option<i128> {
+pub(super) fn parse_age_ms(text: &str) -> Option<i128> {
     match text.strip_suffix('w') {
         Some(weeks) => duration::parse_exact(&format!("{weeks}d"), MILLISECOND).ok()?.checked_mul(7),
         None => duration::parse_exact(text, MILLISECOND).ok(),

@@ -1,7 +1,6 @@
 //! Explains why an export is empty, or may lack messages.
 
 use super::error::ExportError;
-use super::fields::FieldColumns;
 use super::reader::DbReader;
 use super::scan::{MessageSelection, ScanOutcome};
 use super::time::{TimeRange, describe};
@@ -18,7 +17,6 @@ pub(super) fn collect(
     selection: &MessageSelection,
     state_before: &CopyState,
     outcome: ScanOutcome,
-    columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
     let mut warnings = of_selection(reader, selection, &state_before.gaps, zone)?;
@@ -32,11 +30,7 @@ pub(super) fn collect(
             "some messages were deleted before the export reached them, probably by the retention".to_owned(),
         );
     }
-    if outcome.has_messages {
-        warnings.extend(columns.absent().map(|name| {
-            format!("no exported message has the JSON field {name:?}; --all-fields shows the existing fields")
-        }));
-    } else {
+    if !outcome.has_messages {
         warnings.push(format!("the export is empty: {}", explain_empty(reader, selection, zone)?));
     }
     Ok(warnings)
@@ -49,7 +43,7 @@ pub(super) fn of_selection(
     gaps_before: &[ArchiveGap],
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = gaps(reader, selection.range, gaps_before, zone)?;
+    let mut warnings = gaps(reader, selection.arrivals(reader)?, gaps_before, zone)?;
     warnings.extend(reader.missing_log()?);
     if reader.is_archive && !reader.is_own {
         warnings.extend(of_archive_file(reader, selection.range, zone)?);
@@ -154,10 +148,10 @@ fn explain_empty(
     selection: &MessageSelection,
     zone: &TimeZone,
 ) -> Result<String, ExportError> {
-    if let Some((first, last)) = selection.period(reader)? {
+    if let Some((first, last)) = selection.period() {
         let (first, last) = (describe(first, zone), describe(last, zone));
         return Ok(format!(
-            "no message arrived in the time range; these topics have messages from {first} to {last}"
+            "no message is in the time range; the messages of these topics arrived from {first} to {last}"
         ));
     }
     // An example could name a topic that the user may not read.

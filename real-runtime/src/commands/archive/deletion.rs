@@ -34,6 +34,9 @@ pub(super) struct DeletionOptions {
     /// today and yesterday]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<String>,
+    /// Select the readings by their arrival, and not by when they were measured
+    #[arg(long)]
+    arrival_time: bool,
     #[command(flatten)]
     confirmation: ConfirmFlag,
 }
@@ -48,9 +51,12 @@ struct DeletionReport {
 pub(super) fn delete(admin: &AdminOptions, options: &DeletionOptions) -> Result<(), Failure> {
     let (deletion, mut api) = (deletion(options)?, admin.connect()?);
     let preview: ReadingsDeleted = api.post(PREVIEW, &deletion)?;
+    // The same readings, in the form that the policy has.
+    let arrival_time = Some(options.arrival_time);
+    let selected = Deletion { requested_ms: preview.requested_ms, arrival_time, ..deletion.clone() };
     if preview.deleted.is_zero() {
         // The filter is probably mistyped, and the command for a guessed place would delete other readings.
-        let mut places = other_places::in_cluster(&mut api, &deletion);
+        let mut places = other_places::in_cluster(&mut api, &selected);
         places.retain(|place| place.is_seen);
         write_stderr(&other_places::describe(&places));
         return Err(no_reading(&mut api, &deletion)?);
@@ -58,7 +64,7 @@ pub(super) fn delete(admin: &AdminOptions, options: &DeletionOptions) -> Result<
     let readings = describe_count(preview.deleted);
     options.confirmation.ask_to_delete(&format!("{readings} in {}", describe_selection(&deletion)))?;
     let result = api.post(PATH, &deletion)?;
-    let mut other_places = other_places::in_cluster(&mut api, &deletion);
+    let mut other_places = other_places::in_cluster(&mut api, &selected);
     other_places.extend(other_places::outside_cluster());
     print_result(
         admin.format,
@@ -93,7 +99,7 @@ pub(super) fn undelete(admin: &AdminOptions, name: &DeletionSelector) -> Result<
 }
 
 fn deletion(options: &DeletionOptions) -> Result<Deletion, Failure> {
-    let DeletionOptions { filter, since, until, time_zone, confirmation: _ } = options;
+    let DeletionOptions { filter, since, until, time_zone, arrival_time, confirmation: _ } = options;
     for (flag, text) in [("--since", since), ("--until", until)] {
         if let Some(ambiguity) = text.as_ref().and_then(|text| ambiguous_age_warning(flag, text)) {
             return Err(Failure::usage(ambiguity));
@@ -108,6 +114,7 @@ fn deletion(options: &DeletionOptions) -> Result<Deletion, Failure> {
         since_ms: range.since_ms.max(0),
         until_ms: range.until_ms,
         requested_ms: 0,
+        arrival_time: arrival_time.then_some(true),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Finds the places outside the archive that still have deleted readings, and the commands that clear them.
 
 use crate::commands::admin::api::{ApiClient, with_query};
-use quorate_common::admin_types::archive::Deletion;
+use quorate_common::admin_types::archive::{Deletion, ExcludedPeriod};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::bridges::{Bridge, DeadLetter};
 use quorate_common::admin_types::v1::messages::MessageDetails;
@@ -192,11 +192,11 @@ impl ReadingLocationSearch<'_> {
     }
 
     fn is_deleted(&self, message: &MessageDetails) -> bool {
-        let Deletion { filter, since_ms, until_ms, .. } = self.deletion;
-        covers(filter, &message.topic)
+        let (period, text) = (ExcludedPeriod::of(self.deletion), message.text.as_deref().unwrap_or_default());
+        covers(&self.deletion.filter, &message.topic)
             && message
                 .arrived_ms
-                .is_none_or(|arrived_ms| (*since_ms..*until_ms).contains(&(arrived_ms as i64)))
+                .is_none_or(|arrived_ms| period.has_payload(arrived_ms as i64, text.as_bytes()))
     }
 }
 

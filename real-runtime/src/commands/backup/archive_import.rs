@@ -1,8 +1,8 @@
-//! Sends the readings of an SQLite file to the cluster's archive.
+//! Sends the readings of a file to the cluster's archive.
 
 use super::connection::{BackupConnection, undecodable};
 use crate::commands::admin::api::ApiClient;
-use broker_core::internal::archive::RowPage;
+use broker_core::internal::archive::{Row, RowPage};
 use quorate_common::admin_types::archive::{
     ArchiveStatus, ArrivalPeriod, CopyId, ImportCoverageRequest, ImportResult, ImportedPage,
 };
@@ -32,9 +32,17 @@ impl ImportReport {
     }
 }
 
-/// Imports the file at `path`. It can be repeated after any failure.
-pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<ImportReport, Failure> {
+/// Imports the SQLite file at `path`. It can be repeated after any failure.
+pub(in crate::commands) fn run(api: ApiClient, path: &Path) -> Result<ImportReport, Failure> {
     let source = ImportSource::open(path)?;
+    send(api, |send| source.read(send))
+}
+
+/// Imports the pages that `read` passes to its argument.
+pub(in crate::commands) fn send(
+    mut api: ApiClient,
+    read: impl FnOnce(&mut dyn FnMut(Vec<Row>) -> Result<(), Failure>) -> Result<ImportedFile, Failure>,
+) -> Result<ImportReport, Failure> {
     let Some(policy) = api.get::<ArchiveStatus>("/archive")?.policy else {
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
@@ -42,7 +50,7 @@ pub(in crate::commands) fn run(mut api: ApiClient, path: &Path) -> Result<Import
     let (mut copies, mut period, mut bytes) = (None::<Vec<CopyId>>, None, 0);
     let unfinished =
         |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));
-    let ImportedFile { warnings, coverage } = source.read(&mut |rows| {
+    let ImportedFile { warnings, coverage } = read(&mut |rows| {
         let arrivals =
             rows.iter().map(|row| ArrivalPeriod { from_ms: row.arrived_ms, to_ms: row.arrived_ms });
         period = arrivals.chain(period).reduce(ArrivalPeriod::union);

@@ -1,4 +1,4 @@
-//! `quorate export`: writes the readings of the archive or of a recorder's database as CSV or JSON.
+//! `quorate export`: writes the readings of the archive or of a recorder's database as a table.
 
 mod download;
 
@@ -15,17 +15,18 @@ const AFTER_HELP: &str = "\
     The columns are time, topic, the chosen fields, payload and, for binary payloads, payload_base64.\n\n\
     Examples:\n  quorate export 'lab/+/temperature' --since 1d             from the cluster's archive\n  \
     quorate export --since yesterday --until today --all-fields --excel -o day.csv\n  \
+    quorate export 'lab/#' --fields celsius --every 1h --wide -o hours.parquet\n  \
     quorate export readings.db 'lab/+/temperature' --since 1d  from a recorder's database";
 
 /// The extensions of an SQLite file.
 const DATABASE_EXTENSIONS: &[&str] = &["db", "sqlite", "sqlite3"];
 /// The extensions of formats that the export cannot write.
 const UNSUPPORTED_EXTENSIONS: &[&str] = &[
-    "7z", "arrow", "bz2", "feather", "gz", "h5", "hdf5", "html", "mat", "npy", "ods", "parquet", "pdf",
-    "pkl", "tsv", "xls", "xlsx", "xml", "xz", "zip", "zst",
+    "7z", "arrow", "bz2", "feather", "gz", "h5", "hdf5", "html", "mat", "npy", "ods", "pdf", "pkl", "tsv",
+    "xls", "xlsx", "xml", "xz", "zip", "zst",
 ];
 
-/// Write archived or recorded readings as CSV or JSON, oldest first
+/// Write archived or recorded readings as CSV, JSON or Parquet, oldest first
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct ExportOptions {
@@ -48,6 +49,15 @@ pub(crate) struct ExportOptions {
     /// local for today and yesterday]
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<String>,
+    /// Select, order and date the readings by their arrival, and not by when they were measured
+    #[arg(long)]
+    arrival_time: bool,
+    /// Write the mean, minimum and maximum of each field in steps of this length, such as 10min, 1h, 1d, 1w or month
+    #[arg(long, value_name = "LENGTH")]
+    every: Option<String>,
+    /// Write a column for each topic and field; with --every, it has the means
+    #[arg(long)]
+    wide: bool,
     /// Add a column for each of these JSON fields, such as seq,battery.volts
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     fields: Vec<String>,
@@ -63,10 +73,10 @@ pub(crate) struct ExportOptions {
     /// Do not convert the text of these fields to numbers or dates, such as version,serial
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     keep_text: Vec<String>,
-    /// Add the columns qos, retain and properties
+    /// Add the columns qos, retain, properties and arrived
     #[arg(long)]
     properties: bool,
-    /// The format; by default csv, unless the output file ends in .json, .jsonl, .ndjson or .db
+    /// The format; by default csv, unless the output file ends in .json, .jsonl, .ndjson, .parquet or .db
     #[arg(long, value_name = "FORMAT")]
     format: Option<FormatName>,
     /// The same as --format csv
@@ -78,7 +88,7 @@ pub(crate) struct ExportOptions {
     /// Keep payloads and text exactly as received, for programs; unsafe in a spreadsheet
     #[arg(long)]
     raw: bool,
-    /// Write CSV for a spreadsheet: with a byte order mark, times as dates, and quoted numbers as numbers
+    /// Write CSV for a spreadsheet: with a byte order mark, and times as dates
     #[arg(long, conflicts_with = "raw")]
     excel: bool,
     /// Write CSV with semicolons and decimal commas, as spreadsheets in much of Europe expect
@@ -105,6 +115,7 @@ enum FormatName {
     Csv,
     Json,
     Jsonl,
+    Parquet,
     Sqlite,
 }
 
@@ -167,12 +178,15 @@ fn query(options: &ExportOptions, filters: Vec<String>, format: FormatName) -> E
             since: export::resolve_local_day(options.since.as_deref(), zone, now),
             until: export::resolve_local_day(options.until.as_deref(), zone, now),
             time_zone: options.time_zone.clone(),
+            arrival_time: options.arrival_time,
             partial: options.partial,
             verbatim: true,
         },
         fields: options.fields.clone(),
         all_fields: options.all_fields,
         expand_arrays: options.expand_arrays,
+        every: options.every.clone(),
+        wide: options.wide,
         read_decimal_commas: options.read_decimal_commas,
         keep_text: options.keep_text.clone(),
         properties: options.properties,
@@ -180,6 +194,7 @@ fn query(options: &ExportOptions, filters: Vec<String>, format: FormatName) -> E
             FormatName::Csv | FormatName::Sqlite => ExportFormat::Csv,
             FormatName::Json => ExportFormat::Json,
             FormatName::Jsonl => ExportFormat::Jsonl,
+            FormatName::Parquet => ExportFormat::Parquet,
         },
         raw: options.raw,
         excel: options.excel,
@@ -196,11 +211,12 @@ fn format(options: &ExportOptions) -> Result<FormatName, Failure> {
         None if options.csv => FormatName::Csv,
         None if options.json || has_extension(output, &["json"]) => FormatName::Json,
         None if has_extension(output, &["jsonl", "ndjson"]) => FormatName::Jsonl,
+        None if has_extension(output, &["parquet"]) => FormatName::Parquet,
         None if has_extension(output, DATABASE_EXTENSIONS) => FormatName::Sqlite,
         None if has_extension(output, UNSUPPORTED_EXTENSIONS) => {
             return Err(Failure::usage(format!(
                 "cannot write a .{} file; choose a name that ends in .csv (with --excel for a spreadsheet), \
-                 .json or .jsonl, or omit -o and pipe the output to a program such as gzip",
+                 .json, .jsonl or .parquet, or omit -o and pipe the output to a program such as gzip",
                 output.extension().unwrap_or_default().to_ascii_lowercase().display()
             )));
         }

@@ -74,6 +74,7 @@ pages! {
     extending: "extending.md",
     geography: "geography.md",
     hardware: "hardware.md",
+    import: "import.md",
     install: "install.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",

@@ -125,8 +125,13 @@ fn a_hidden_row_may_be_missing_until_the_copy_notices() {
 fn a_deleted_reading_never_returns() {
     let mut run = ArchiveRun::new(None);
     let filter = "lab/+".to_owned();
-    let deletion =
-        Deletion { filter: filter.clone(), since_ms: 0, until_ms: run.now_ms() + 1, requested_ms: 0 };
+    let deletion = Deletion {
+        filter: filter.clone(),
+        since_ms: 0,
+        until_ms: run.now_ms() + 1,
+        requested_ms: 0,
+        arrival_time: None,
+    };
     run.policy.deletions.push(deletion.clone());
     run.executes(ArchiveCommand::Delete { filter, age_max_ms: None }, ArchiveAnswer::Deleted(deletion));
     run.applies_policy();

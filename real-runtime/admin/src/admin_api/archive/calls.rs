@@ -1,7 +1,7 @@
 //! The archive's member calls. Their names and their JSON are the same in all versions, so they work during an upgrade.
 
 use super::health;
-use quorate_common::admin_types::archive::{CopyStatus, Deletion};
+use quorate_common::admin_types::archive::{CopyStatus, Deletion, ExcludedPeriod};
 use quorate_common::filter_sets::covers;
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::production::ProductionNode;
@@ -42,10 +42,15 @@ pub(super) fn register(node: &ProductionNode) {
     });
 }
 
-fn clear_last_values(node: &ProductionNode, Deletion { filter, since_ms, until_ms, .. }: &Deletion) {
+fn clear_last_values(node: &ProductionNode, deletion: &Deletion) {
+    let period = ExcludedPeriod::of(deletion);
     if let Some(activity) = node.borrow_mut().activity() {
-        activity.topics.clear_values(&|topic, time_ms| {
-            (*since_ms..*until_ms).contains(&(time_ms as i64)) && covers(filter, topic)
+        activity.topics.clear_values(&|topic, record| {
+            // A truncated value does not show when it was measured.
+            let (arrived_ms, is_whole) = (record.last_ms as i64, record.value.len() == record.bytes);
+            let is_deleted = period.has_payload(arrived_ms, &record.value)
+                || !is_whole && period.arrivals.contains(&arrived_ms);
+            is_deleted && covers(&deletion.filter, topic)
         });
     }
 }

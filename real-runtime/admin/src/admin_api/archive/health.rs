@@ -107,7 +107,7 @@ fn conditions(server: &ApiServer, policy: &ArchivePolicy, report: Option<&CopyRe
             false => ", and publishes that nobody else takes may be refused",
         };
         let text = format!(
-            "the archive has reached its disk budget ({usage}), so this copy records nothing{effect}; {remedy}"
+            "the archive has reached its disk budget ({usage}), so the copy of node {own} records nothing{effect}; {remedy}"
         );
         conditions.push(Condition::new("archive_full", format!("node {own}"), text));
     } else if let Some(problem) = report.problem.as_ref().map(CopyProblem::to_string).or(difference) {

@@ -2,6 +2,7 @@
 
 use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::internal::archive::{QueryChunk, StoreError};
+use broker_core::view::ListQuery;
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use quorate_common::admin_types::archive::{
@@ -65,15 +66,15 @@ impl ArchiveQuery {
     /// If a parameter is invalid.
     pub(in crate::admin_api) fn request(&self, path: PathBuf) -> Result<ExportRequest, String> {
         let with = |selection| ExportQuery { selection, ..ExportQuery::default() };
+        let between = |since: &Option<String>, until: &Option<String>, arrival_time| {
+            let (since, until) = (since.clone(), until.clone());
+            with(ReadingSelection { since, until, arrival_time, ..ReadingSelection::default() })
+        };
         let query = match &self.kind {
             QueryKind::Export(query) => query.clone(),
             QueryKind::Database(selection) => with(selection.clone()),
-            QueryKind::Plot(PlotQuery { since, until, .. })
-            | QueryKind::Gaps(ArchiveGapsQuery { since, until }) => with(ReadingSelection {
-                since: since.clone(),
-                until: until.clone(),
-                ..ReadingSelection::default()
-            }),
+            QueryKind::Plot(query) => between(&query.since, &query.until, query.arrival_time),
+            QueryKind::Gaps(query) => between(&query.since, &query.until, true),
             QueryKind::Topics(_) => ExportQuery::default(),
         };
         ExportRequest::new(path, &query, self.now).map_err(|error| error.to_string())
@@ -122,11 +123,19 @@ impl ArchiveQuery {
                 return Err("the user may not read this topic".to_owned());
             }
             QueryKind::Plot(query) => {
-                let plot = view().and_then(|view| export::plot(&view, query, request.range, &is_wanted));
-                plot.and_then(|plot| write_json(&mut output, &plot))
+                let plot = export::plot(&request, query, &is_wanted).map_err(|error| error.to_string())?;
+                write_json(&mut output, &plot)
             }
             QueryKind::Topics(ArchivedTopicsQuery { search }) => {
-                let topics = view().and_then(|view| view.topics(&|it| it.contains(search) && is_visible(it)));
+                let (text, filter) = (
+                    ListQuery { search: search.clone(), limit: 0 },
+                    TopicFilter::parse(&search.as_str().into()),
+                );
+                let matches = |topic: &str| {
+                    text.includes([topic])
+                        || filter.as_ref().is_ok_and(|it| name(topic).is_some_and(|name| it.matches(&name)))
+                };
+                let topics = view().and_then(|view| view.topics(&|it| matches(it) && is_visible(it)));
                 topics.and_then(|topics| write_json(&mut output, &topics))
             }
             QueryKind::Gaps(_) => {

@@ -140,6 +140,32 @@ pub struct TopicValue {
     /// Whether the caller may not see the payload.
     #[serde(default)]
     pub is_withheld: bool,
+    /// The first numbers and states in `text`. Those of measured fields come first.
+    #[serde(default)]
+    pub samples: Vec<LiveSample>,
+}
+
+/// One value in the last message on a topic.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LiveSample {
+    /// When it was measured, if that is known, and otherwise when it arrived.
+    pub time_ms: i64,
+    /// The field, or the empty string for the whole payload.
+    pub field: String,
+    /// Whether the field is an identifier, a counter or a time.
+    pub is_metadata: bool,
+    /// The number, unless the value is a state.
+    pub number: Option<f64>,
+    /// The number's unit, such as `kW`, or the empty string.
+    pub unit: String,
+    /// That unit without its prefix, such as `W`.
+    pub base_unit: String,
+    /// The prefix as a power of ten, such as 3.
+    pub exponent: i32,
+    /// The state, such as `ON`.
+    pub state: Option<String>,
+    /// The lower and the upper state of its pair, such as `OFF` and `ON`. It is empty for any other state.
+    pub pair: Vec<String>,
 }
 
 /// Raises the alert `topic_silent` for each matching topic whose messages stop.

@@ -320,8 +320,8 @@ impl EventLog {
                     warn!(
                         name: "origin_time_ignored", target: "clients",
                         client = &**client_id, suppressed,
-                        "a bridge's delayed messages get the time of their arrival here; to keep their original \
-                         times, allow its user to publish to `$bridge` (docs/guide/bridges.md)"
+                        "a bridge's delayed messages get the time of their arrival here, and keep only their measured \
+                         time; to keep both, allow its user to publish to `$bridge` (docs/guide/bridges.md)"
                     );
                 }
             }

@@ -2,12 +2,15 @@
 
 use super::Store;
 use super::sealing::BLOCK_BYTES;
+use crate::archive::batch::BATCH_BYTES;
 use crate::archive::block_index::BlockHeader;
 use crate::archive::error::FileError;
 use crate::archive::extent::Extent;
 use crate::archive::readings::{Key, KeyRange, Reading, Readings, key_before, merged};
 use crate::archive::tables::{Tables, Topic};
 use broker_core::internal::archive::{DAY_MS, HOUR_MS, Row};
+use quorate_samples::time::LEAD_MS_MAX;
+use std::collections::BTreeSet;
 
 /// The treatment of added rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +43,9 @@ impl Store {
                 if !(sealed.contains(reading.key)? || is_foreign && sealed.has_recorded(reading)?) {
                     new.push(reading);
                 }
+            }
+            if insertion == Insertion::SkipRecorded && extent.delay_ms > 0 {
+                remove_measured(self.tables(), topic, extent, &mut new)?;
             }
             if new.is_empty() {
                 continue;
@@ -87,11 +93,50 @@ impl Store {
         for reading in std::mem::take(readings) {
             if self.insert_into("messages", topic, reading)? {
                 extent.unsealed.iter_mut().for_each(|summary| summary.add(reading));
+                extent.delay_ms = extent.delay_ms.max(reading.delay_ms());
                 readings.push(reading);
             }
         }
         Ok(())
     }
+}
+
+/// Removes the imported readings that the topic has with another arrival time. An exported table has only their
+/// measured times.
+fn remove_measured(
+    tables: Tables<'_>,
+    topic: Topic<'_>,
+    extent: Extent,
+    readings: &mut Vec<Reading<'_>>,
+) -> Result<(), FileError> {
+    let mut known = BTreeSet::new();
+    for near in readings.chunk_by(|one, next| next.key.0 - one.key.0 <= HOUR_MS) {
+        let (since_ms, until_ms) = (near[0].key.0, near[near.len() - 1].key.0 + 1);
+        let mut note = |time_ms: i64, payload: &[u8]| {
+            let same_time = near[near.partition_point(|it| it.key.0 < time_ms)..].iter();
+            let twins = same_time.take_while(|it| it.key.0 == time_ms).filter(|it| it.payload == payload);
+            known.extend(twins.map(|it| it.key));
+        };
+        let mut rest = Some(KeyRange::of(since_ms - LEAD_MS_MAX..until_ms + extent.delay_ms));
+        while let Some(range) = rest {
+            let batch =
+                tables.batch(topic, tables.skip_later_blocks(topic, range, until_ms)?, BATCH_BYTES)?;
+            for reading in batch.readings.iter() {
+                let measured = reading.measured();
+                if measured.time_ms != reading.key.0 {
+                    note(measured.time_ms, reading.payload);
+                }
+                if measured.is_batch {
+                    reading.raw().split(&mut |time_ms, part| {
+                        [time_ms, reading.key.0].into_iter().for_each(|it| note(it, part.as_bytes()));
+                    });
+                }
+            }
+            rest = batch.rest;
+        }
+    }
+    readings.retain(|reading| reading.key.1 >= 0 || !known.contains(&reading.key));
+    Ok(())
 }
 
 /// Looks up readings in the blocks of a topic. It is fast for ascending keys.

@@ -19,7 +19,7 @@ use broker_core::internal::archive::{CopyState, DiskSample, HourDigests, Row, Se
 use bytestring::ByteString;
 use compaction::CompactionStep;
 pub(super) use insertion::Insertion;
-use rusqlite::{Connection, MAIN_DB, OptionalExtension as _};
+use rusqlite::{Connection, MAIN_DB, OptionalExtension as _, params};
 use std::collections::HashMap;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -98,6 +98,8 @@ pub struct Store {
     /// Whether the pages of the file, and those in its log, may have remains of deleted readings.
     has_deleted_bytes: bool,
     has_deleted_bytes_in_log: bool,
+    /// Whether the file is a new download.
+    has_time_column: bool,
 }
 
 impl Store {
@@ -133,6 +135,7 @@ impl Store {
         let ((state, totals), hours) = (tables.state_and_totals()?, tables.all_hours()?);
         tables.staged(&mut staged)?;
         let mut store = Store {
+            has_time_column: false,
             path: path.to_owned(),
             inodes: inodes(path),
             topic_ids: HashMap::new(),
@@ -174,6 +177,12 @@ impl Store {
             };
             Ok(topics.iter().try_for_each(save)?)
         })
+    }
+
+    /// Gives a new download a column with the measured times.
+    pub(crate) fn add_time_column(&mut self) -> Result<(), FileError> {
+        self.has_time_column = true;
+        Ok(self.connection.execute_batch(schema::TIME_COLUMN)?)
     }
 
     /// Whether the file has schema 2.
@@ -425,11 +434,18 @@ impl Store {
 
     /// Inserts `reading` into `messages` or `staging`, and returns whether it is new.
     fn insert_into(&self, table: &str, topic: Topic<'_>, reading: Reading<'_>) -> rusqlite::Result<bool> {
-        let Reading { key: (arrived_ms, id), qos, retain, properties, payload } = reading;
+        let Reading { key: (arrived_ms, id), qos, retain, properties, payload, .. } = reading;
         let checksum = reading.checksum(topic.name);
-        let values = (topic.id, arrived_ms, id, qos, retain, is_text(payload), checksum, properties, payload);
-        let sql = ["INSERT OR IGNORE INTO ", table, " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"].concat();
-        Ok(self.connection.prepare_cached(&sql)?.execute(values)? > 0)
+        let (is_text, time_ms) = (is_text(payload), self.has_time_column.then(|| reading.measured().time_ms));
+        let values =
+            params![topic.id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload, time_ms];
+        let (columns, count) = match time_ms {
+            Some(_) => (", time_ms) VALUES (?, ", values.len()),
+            None => (") VALUES (", values.len() - 1),
+        };
+        let names = " (topic_id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload";
+        let sql = ["INSERT OR IGNORE INTO ", table, names, columns, "?, ?, ?, ?, ?, ?, ?, ?, ?)"].concat();
+        Ok(self.connection.prepare_cached(&sql)?.execute(&values[..count])? > 0)
     }
 }
 

@@ -3,10 +3,10 @@
 use super::{STEP_BYTES, Store};
 use crate::archive::error::FileError;
 use crate::archive::extent::Extent;
-use crate::archive::readings::{KeyRange, Reading};
+use crate::archive::readings::Reading;
 use crate::archive::schema::PAGE_BYTES;
 use crate::archive::tables::Topic;
-use broker_core::internal::archive::{Digest, HOUR_MS, RowExclusions};
+use broker_core::internal::archive::{Digest, ExcludedPeriod, HOUR_MS, RowExclusions};
 use rusqlite::OptionalExtension as _;
 
 /// The share of a step that each visited topic takes.
@@ -20,6 +20,8 @@ impl Store {
     /// If the file cannot be written.
     pub fn purge_step(&mut self, exclusions: &RowExclusions, from: u64) -> Result<Option<u64>, FileError> {
         self.merge()?;
+        // Only a cluster whose level allows blocks has such deletions.
+        self.upgrade_if(exclusions.has_measured_times())?;
         self.has_deleted_bytes |= exclusions.has_deletions();
         self.write(|store| {
             // A topic that damage hides would keep its readings.
@@ -46,7 +48,7 @@ impl Store {
             let before = self.tables().extent(topic)?;
             let mut extent = before;
             for period in exclusions.of(&name) {
-                self.delete_first(topic, &mut extent, KeyRange::of(period))?;
+                self.delete_first(topic, &mut extent, &period)?;
             }
             if extent != before {
                 self.tables().save_extent(topic, extent)?;
@@ -62,20 +64,24 @@ impl Store {
         Ok(Some(from))
     }
 
-    /// Deletes rows from the start of `range`, until none is left or the step is full.
+    /// Deletes rows from the start of `period`, until none is left or the step is full.
     fn delete_first(
         &mut self,
         topic: Topic<'_>,
         extent: &mut Extent,
-        range: KeyRange,
+        period: &ExcludedPeriod,
     ) -> Result<(), FileError> {
+        let range = self.tables().keys_of(topic, period)?;
+        let is_deleted =
+            |reading: &Reading<'_>| period.contains(reading.key.0, || reading.measured().time_ms);
         while self.step_bytes < STEP_BYTES {
             let unsealed = self.tables().take_unsealed(topic, extent, range, STEP_BYTES)?;
             if unsealed.is_empty() {
                 break;
             }
             self.step_bytes += unsealed.bytes() + PAGE_BYTES;
-            self.count_deleted(topic, unsealed.iter());
+            self.count_deleted(topic, unsealed.iter().filter(is_deleted));
+            self.seal(topic, extent, &Vec::from_iter(unsealed.iter().filter(|it| !is_deleted(it))))?;
         }
         let mut position = range.after;
         while self.step_bytes < STEP_BYTES
@@ -84,9 +90,9 @@ impl Store {
             && block.first_ms <= range.last.0
         {
             let readings = self.tables().read_block(topic, &block)?;
-            let kept = Vec::from_iter(readings.iter().filter(|reading| !range.contains(reading.key)));
+            let kept = Vec::from_iter(readings.iter().filter(|reading| !is_deleted(reading)));
             if kept.len() < readings.len() {
-                self.count_deleted(topic, readings.within(range));
+                self.count_deleted(topic, readings.iter().filter(is_deleted));
                 self.replace_block(topic, extent, Ok(block), &kept)?;
                 self.step_bytes += PAGE_BYTES;
             }

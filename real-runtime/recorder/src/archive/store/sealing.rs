@@ -37,7 +37,8 @@ impl Store {
                 )
             };
             let existing = old.map(|old| tables.read_block(topic, &old)).transpose()?.unwrap_or_default();
-            let all = Vec::from_iter(merged(existing.iter(), readings[..count].iter().copied()));
+            let new = readings[..count].iter().map(|it| Reading { stored_time: Some(it.measured()), ..*it });
+            let all = Vec::from_iter(merged(existing.iter(), new));
             self.replace_block(topic, extent, old.ok_or(after), &all)?;
             readings = &readings[count..];
         }
@@ -61,7 +62,7 @@ impl Store {
         for piece in pieces(readings) {
             let header = self.tables().write_block(topic, after, piece)?;
             self.count_block(&header, 1);
-            after = header.last;
+            (after, extent.delay_ms) = (header.last, extent.delay_ms.max(header.delay_ms));
         }
         match successor {
             Some(mut successor) if after != end => {

@@ -17,8 +17,13 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 fn deleting(filter: &str, period: Range<i64>) -> RowExclusions {
-    let deletion =
-        Deletion { filter: filter.to_owned(), since_ms: period.start, until_ms: period.end, requested_ms: 1 };
+    let deletion = Deletion {
+        filter: filter.to_owned(),
+        since_ms: period.start,
+        until_ms: period.end,
+        requested_ms: 1,
+        arrival_time: None,
+    };
     RowExclusions::new(&ArchivePolicy { deletions: vec![deletion], ..ArchivePolicy::default() }, &[])
 }
 

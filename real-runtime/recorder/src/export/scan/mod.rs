@@ -1,36 +1,68 @@
-//! Selects the topics of an export, and reads their messages in the order of arrival.
+//! Selects the topics of an export, and reads their messages in the order of their times.
 //!
-//! The messages of each topic are sorted already, so a k-way merge needs no sorting and reads no message outside the
-//! selection. It uses short transactions, which let the writer commit and checkpoint however slowly the output is
-//! consumed.
+//! A file sorts each topic by arrival, and a reading's time precedes its arrival by at most the topic's longest delay.
+//! So a scan reads each topic only that far ahead. It uses short transactions, which let the writer commit and
+//! checkpoint however slowly the output is consumed.
 
 mod archive;
+mod merge;
 pub(super) mod recorder;
+mod run;
 
 use super::error::ExportError;
 use super::reader::DbReader;
 use super::time::TimeRange;
-use archive::ArchiveScan;
+use crate::archive::batch::{BATCH_BYTES, Batch};
+use crate::archive::readings::{KeyRange, Reading, Readings};
 use broker_core::{TopicFilter, TopicName};
-use recorder::RecorderScan;
+use quorate_samples::time::{DELAY_MS_MAX, LEAD_MS_MAX};
 use std::ops::Range;
 
+/// A message, or one part of a batch.
 pub(super) struct Message<'a> {
     pub(super) topic: &'a str,
     /// The topic's position in the selection.
     pub(super) topic_index: usize,
-    pub(super) arrived_ms: i64,
-    pub(super) qos: u8,
-    pub(super) retain: bool,
-    pub(super) properties: Option<&'a str>,
+    /// The time by which the scan selects and orders.
+    pub(super) time_ms: i64,
+    /// The whole message.
+    pub(super) reading: Reading<'a>,
+    /// The payload of the message or of the part.
     pub(super) payload: &'a [u8],
 }
 
 pub(super) type Visitor<'a> = dyn FnMut(&Message<'_>) -> Result<(), ExportError> + 'a;
 
+/// The time of each [`Message`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanOrder {
+    Arrival,
+    /// The measured time. A batch has that of its latest part.
+    Measurement,
+    /// The measured time, with a message for each part of a batch.
+    Parts,
+}
+
+/// The messages that a user has asked for.
+#[derive(Clone, Copy)]
+pub(super) struct ScanRequest<'a> {
+    pub(super) filters: &'a [TopicFilter],
+    pub(super) exceptions: &'a [TopicFilter],
+    pub(super) range: TimeRange,
+    pub(super) order: ScanOrder,
+}
+
 pub(super) struct SelectedTopic {
-    pub(super) id: i64,
+    id: i64,
     pub(super) name: String,
+    /// The first and the last arrival time when the export started, without the staged readings.
+    period: Option<(i64, i64)>,
+    /// No selected reading has a longer [`Reading::delay_ms`]. It is `None` if the file does not record that.
+    delay_ms: Option<i64>,
+    /// The readings that the writer has not indexed yet. Their size is bounded.
+    staged: Readings,
+    /// The number of the other readings in the range, if they were counted at the start.
+    count: Option<u64>,
 }
 
 /// The messages of an export.
@@ -42,12 +74,9 @@ pub(super) struct MessageSelection {
     /// The exceptions that exclude no topic.
     pub(super) unused_exceptions: Vec<TopicFilter>,
     pub(super) range: TimeRange,
-    source: MessageSource,
-}
-
-enum MessageSource {
-    Archive(ArchiveScan),
-    Recorder(RecorderScan),
+    order: ScanOrder,
+    /// For a recorder's database, the last message that was indexed when the export started.
+    last_id: Option<i64>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -60,9 +89,7 @@ pub(super) struct ScanOutcome {
 impl MessageSelection {
     pub(super) fn find(
         reader: &DbReader,
-        filters: &[TopicFilter],
-        exceptions: &[TopicFilter],
-        range: TimeRange,
+        ScanRequest { filters, exceptions, range, order }: ScanRequest<'_>,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
         let (mut unmatched, mut unused_exceptions) = (filters.to_vec(), exceptions.to_vec());
@@ -78,16 +105,74 @@ impl MessageSelection {
                 }
                 is_included && !exceptions.iter().any(matches)
             });
-            Vec::from_iter(names.into_iter().map(|(id, name)| SelectedTopic { id, name }))
+            let staged = Readings::default;
+            let topic = |(id, name)| SelectedTopic {
+                id,
+                name,
+                period: None,
+                delay_ms: None,
+                staged: staged(),
+                count: None,
+            };
+            Vec::from_iter(names.into_iter().map(topic))
         };
-        let (topics, source) = if reader.is_archive {
-            let (topics, scan) = ArchiveScan::start(reader, range, &mut select)?;
-            (topics, MessageSource::Archive(scan))
-        } else {
-            let (topics, scan) = RecorderScan::start(reader, range, &mut select)?;
-            (topics, MessageSource::Recorder(scan))
+        let (topics, last_id) = match reader.is_archive {
+            true => (archive::start(reader, &mut select)?, None),
+            false => recorder::start(reader, &mut select).map(|(topics, last_id)| (topics, Some(last_id)))?,
         };
-        Ok(MessageSelection { topics, unmatched, unused_exceptions, range, source })
+        let mut selection = MessageSelection { topics, unmatched, unused_exceptions, range, order, last_id };
+        for index in 0..selection.topics.len() {
+            if selection.topics[index].delay_ms.is_none() {
+                selection.survey(reader, index)?;
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Reads a topic once, to find the delay that its file does not record.
+    fn survey(&mut self, reader: &DbReader, index: usize) -> Result<(), ExportError> {
+        let (topic, mut delay_ms, mut count) = (&self.topics[index], 0, 0);
+        let mut rest = self.keys(topic);
+        while let Some(keys) = rest {
+            let batch = self.read(reader, topic, keys, BATCH_BYTES)?;
+            for reading in batch.readings.iter() {
+                let reading_delay_ms = if self.order == ScanOrder::Arrival { 0 } else { reading.delay_ms() };
+                if reading.key.0.saturating_sub(reading_delay_ms) < self.range.until_ms {
+                    delay_ms = delay_ms.max(reading_delay_ms);
+                }
+                count += u64::from(self.range.contains(reading.key.0));
+            }
+            rest = batch.rest;
+        }
+        (self.topics[index].delay_ms, self.topics[index].count) = (Some(delay_ms), Some(count));
+        Ok(())
+    }
+
+    fn delay_ms(&self, topic: &SelectedTopic) -> i64 {
+        if self.order == ScanOrder::Arrival { 0 } else { topic.delay_ms.unwrap_or(DELAY_MS_MAX) }
+    }
+
+    /// The keys that the selected readings of `topic` can have, except the staged ones.
+    fn keys(&self, topic: &SelectedTopic) -> Option<KeyRange> {
+        let ((first_ms, last_ms), delay_ms) = (topic.period?, self.delay_ms(topic));
+        let lead_ms = if delay_ms == 0 { 0 } else { LEAD_MS_MAX };
+        let since_ms = first_ms.max(self.range.since_ms.saturating_sub(lead_ms));
+        let until_ms = last_ms.saturating_add(1).min(self.range.until_ms.saturating_add(delay_ms));
+        (since_ms < until_ms).then(|| KeyRange::of(since_ms..until_ms))
+    }
+
+    /// The first readings of `keys` that fit into `bytes_max`. It may omit some that are later than the range.
+    fn read(
+        &self,
+        reader: &DbReader,
+        topic: &SelectedTopic,
+        keys: KeyRange,
+        bytes_max: usize,
+    ) -> Result<Batch, ExportError> {
+        match self.last_id {
+            Some(last_id) => recorder::batch(reader, (topic.id, last_id), keys, bytes_max),
+            None => archive::batch(reader, topic, (keys, self.range.until_ms), bytes_max),
+        }
     }
 
     /// Calls `visit` for each message, outside any transaction.
@@ -99,17 +184,14 @@ impl MessageSelection {
         self.scan_topics(reader, 0..self.topics.len(), visit)
     }
 
-    /// Like [`MessageSelection::scan`], in the order that is quickest to read.
+    /// Like [`MessageSelection::scan`], topic by topic, which is quicker.
     pub(super) fn scan_unordered(
         &self,
         reader: &DbReader,
         visit: &mut Visitor<'_>,
     ) -> Result<(), ExportError> {
-        match self.source {
-            MessageSource::Archive(_) => (0..self.topics.len())
-                .try_for_each(|index| self.scan_topics(reader, index..index + 1, visit).map(drop)),
-            MessageSource::Recorder(_) => self.scan(reader, visit).map(drop),
-        }
+        (0..self.topics.len())
+            .try_for_each(|index| self.scan_topics(reader, index..index + 1, visit).map(drop))
     }
 
     /// Like [`MessageSelection::scan`], for the topics with these indexes.
@@ -119,18 +201,29 @@ impl MessageSelection {
         indexes: Range<usize>,
         visit: &mut Visitor<'_>,
     ) -> Result<ScanOutcome, ExportError> {
-        match &self.source {
-            MessageSource::Archive(scan) => scan.run(reader, &self.topics, indexes, visit),
-            MessageSource::Recorder(scan) => scan.run(reader, &self.topics, indexes, visit),
-        }
+        merge::scan(self, reader, indexes, visit)
     }
 
     /// The first and the last arrival time of the selected topics, also outside the range.
-    pub(super) fn period(&self, reader: &DbReader) -> Result<Option<(i64, i64)>, ExportError> {
-        let periods = match &self.source {
-            MessageSource::Archive(scan) => scan.periods.clone(),
-            MessageSource::Recorder(_) => RecorderScan::periods(reader, &self.topics)?,
-        };
-        Ok(periods.into_iter().flatten().reduce(|one, other| (one.0.min(other.0), one.1.max(other.1))))
+    pub(super) fn period(&self) -> Option<(i64, i64)> {
+        let periods = self.topics.iter().filter_map(|topic| topic.period);
+        periods.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
+    }
+
+    /// The arrival times at which a gap can have cost selected readings.
+    ///
+    /// A sensor that dates its readings may have buffered them until its first message after the range.
+    pub(super) fn arrivals(&self, reader: &DbReader) -> Result<TimeRange, ExportError> {
+        let (until_ms, mut end_ms) = (self.range.until_ms, self.range.until_ms);
+        let latest_ms = until_ms.saturating_add(DELAY_MS_MAX);
+        for topic in self.topics.iter().filter(|topic| until_ms < latest_ms && self.delay_ms(topic) > 0) {
+            let (keys, delayed_ms) = (KeyRange::of(until_ms..latest_ms), until_ms + self.delay_ms(topic));
+            let next = match self.last_id {
+                Some(_) => self.read(reader, topic, keys, 0)?,
+                None => archive::batch(reader, topic, (keys, i64::MAX), 0)?,
+            };
+            end_ms = end_ms.max(delayed_ms).max(next.readings.last_key().map_or(latest_ms, |key| key.0));
+        }
+        Ok(TimeRange { until_ms: end_ms, ..self.range })
     }
 }

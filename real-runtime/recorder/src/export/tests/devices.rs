@@ -1,9 +1,7 @@
 //! Payloads as real firmware sends them. Each is read correctly, or counted in a warning.
 
 use super::Fixture;
-use crate::export::{FieldSelection, TableFormat, lenient_json};
-use proptest::prelude::{Just, Strategy, any, prop, prop_oneof, proptest};
-use serde_json::Value;
+use crate::export::{FieldSelection, TableFormat};
 
 #[test]
 fn hand_formatted_json_is_read_and_counted() {
@@ -149,31 +147,4 @@ fn an_example_is_short_and_safe_to_print() {
     let (_, warnings) = fixture.export();
     assert!(warnings.len() < 400 && warnings.contains("é...`"), "{warnings}");
     assert!(!warnings.contains(['\u{202e}', '\n', '\x1b']), "{warnings}");
-}
-
-fn json_values() -> impl Strategy<Value = Value> {
-    let scalar = prop_oneof![
-        Just(Value::Null),
-        any::<bool>().prop_map(Value::from),
-        any::<i16>().prop_map(Value::from),
-        any::<f32>().prop_map(Value::from),
-        "[a1,:'\"\\\\\n{é]{0,4}".prop_map(Value::from),
-    ];
-    scalar.prop_recursive(3, 16, 4, |inner| {
-        prop_oneof![
-            prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
-            prop::collection::vec(("[a1,]{0,2}", inner), 0..4).prop_map(Value::from_iter),
-        ]
-    })
-}
-
-proptest! {
-    #[test]
-    fn the_lenient_parser_agrees_on_valid_json_and_refuses_its_prefixes(value in json_values()) {
-        let json = Value::from_iter([("key", value)]).to_string();
-        assert_eq!(lenient_json::parse(&json).as_ref(), Some(&json));
-        for (end, _) in json.char_indices() {
-            assert_eq!(lenient_json::parse(&json[..end]), None);
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use super::Fixture;
 use crate::export::findings::{CELL_LEN_MAX, SHEET_ROWS_MAX};
-use crate::export::{PreparedExport, TableFormat};
+use crate::export::{PreparedExport, RowSource, TableFormat};
 use jiff::tz::TimeZone;
 use std::io;
 
@@ -48,8 +48,8 @@ fn times_in_fields_are_dates_or_counted() {
 fn quoted_numbers_are_numbers_and_identifiers_stay_text() {
     let numbers = ["34.9", "-3.5", "0", " 9.50", "09.0", "-05", "+5", "1e-05", "1798980000123"];
     let fixture = with_strings(&numbers);
-    assert_eq!(fixture.column("a")[0], "'34.9");
-    fixture.assert_warning(&["apostrophe in 9 of", "`34.9`", "--excel", "--raw"]);
+    assert_eq!(fixture.column("a")[0], "34.9");
+    fixture.assert_warning(&["as a number in 9 of", "`34.9`", "--keep-text"]);
     let fixture = for_excel(fixture);
     assert_eq!(
         fixture.column("a"),
@@ -100,7 +100,8 @@ fn cells_beyond_the_limit_are_counted_as_excel_counts() {
 fn rows_beyond_the_limit_are_counted_from_the_first() {
     let warnings = |fixture: &Fixture, earlier_rows| {
         let mut export = PreparedExport::prepare(&fixture.request).unwrap();
-        export.rows.rows += earlier_rows;
+        let RowSource::Messages(rows) = &mut export.rows else { panic!("the export has no steps") };
+        rows.rows += earlier_rows;
         export.write(&mut io::sink(), false).unwrap().concat()
     };
     let fixture = Fixture::sample(3);

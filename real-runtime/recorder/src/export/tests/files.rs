@@ -2,7 +2,6 @@
 
 use super::Fixture;
 use crate::export::error::ExportError;
-use crate::export::scan::recorder::ROWS_MAX;
 use crate::export::{PreparedExport, run};
 use crate::sqlite_files::with_suffix;
 use std::collections::BTreeMap;
@@ -109,7 +108,8 @@ fn a_writer_can_start_while_a_wal_without_its_index_is_read() {
 
 #[test]
 fn a_writer_with_a_rollback_journal_can_commit_between_any_two_rows() {
-    let fixture = Fixture::sample(1_100);
+    // A batch has 1,024 of these.
+    let fixture = Fixture::with_payloads(&vec![[0; 88]; 1_100]);
     let writer = fixture.connect();
     writer
         .execute_batch("PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF; PRAGMA busy_timeout = 0")
@@ -122,7 +122,7 @@ fn a_writer_with_a_rollback_journal_can_commit_between_any_two_rows() {
         Ok(())
     });
     assert!(!outcome.unwrap().has_deletions);
-    assert_eq!(payloads[1_099], (ROWS_MAX - 1).to_string().as_bytes());
+    assert_eq!(payloads[1_099], b"1023");
     assert_eq!(files(&fixture).len(), 1);
 }
 

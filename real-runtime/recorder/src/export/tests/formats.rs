@@ -74,7 +74,7 @@ fn json_lines_keep_types_digits_and_properties() {
     let expected = concat!(
         r#"{"time":"1970-01-01T00:00:00.000Z","topic":"lab/sensor-0/temperature","a":1.50,"b":"NaN","#,
         r#""payload":{"a":1.50, "b":"NaN"},"payload_base64":null,"qos":1,"retain":false,"#,
-        r#""properties":{"content_type":"json"}}"#,
+        r#""properties":{"content_type":"json"},"arrived":"1970-01-01T00:00:00.000Z"}"#,
         "\n"
     );
     assert_eq!(fixture.export().0, expected);

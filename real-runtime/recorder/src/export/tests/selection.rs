@@ -1,7 +1,8 @@
 //! The rows of an export, their order, and the work to find them.
 
 use super::Fixture;
-use crate::export::scan::recorder::{BATCH_BYTES, KEYS, MESSAGE, ROWS_MAX};
+use crate::archive::batch::BATCH_BYTES;
+use crate::export::scan::recorder::MESSAGES;
 use crate::export::{PreparedExport, TimeRange, time};
 use broker_core::TopicFilter;
 use jiff::Timestamp;
@@ -13,12 +14,7 @@ use std::io;
 fn count(fixture: &Fixture, counter: StatementStatus) -> i32 {
     let mut export = PreparedExport::prepare(&fixture.request).unwrap();
     export.write(&mut io::sink(), false).unwrap();
-    export
-        .reader
-        .read(|connection| {
-            [KEYS, MESSAGE].iter().map(|sql| Ok(connection.prepare_cached(sql)?.get_status(counter))).sum()
-        })
-        .unwrap()
+    export.reader.read(|connection| Ok(connection.prepare_cached(MESSAGES)?.get_status(counter))).unwrap()
 }
 
 #[test]
@@ -41,6 +37,7 @@ fn range_is_half_open_and_overlapping_filters_repeat_nothing() {
 fn work_for_one_sensor_does_not_depend_on_other_topics_or_times() {
     let mut fixture = Fixture::sample(6_000);
     fixture.select("+/sensor-0/#", "2027-01-01T00:02", "2027-01-01T00:03");
+    fixture.request.layout.has_arrival_times = true;
     let steps = count(&fixture, StatementStatus::VmStep);
     // The neighbours of the 12 selected rows remain.
     fixture.execute("DELETE FROM messages WHERE topic_id != 1 OR id NOT BETWEEN 2300 AND 3700");
@@ -65,7 +62,8 @@ fn work_is_linear_and_needs_no_sorting_even_with_equal_times() {
 #[test]
 fn only_one_batch_is_buffered_and_deletions_are_noticed() {
     let large = Fixture::with_payloads(&vec![vec![0; BATCH_BYTES / 2]; 5]);
-    for (fixture, batch_len) in [(Fixture::sample(3_000), ROWS_MAX), (large, 2)] {
+    let small = Fixture::with_payloads(&vec![[0; 88]; 3_000]);
+    for (fixture, batch_len) in [(small, BATCH_BYTES / 128), (large, 1)] {
         let (export, mut rows) = (PreparedExport::prepare(&fixture.request).unwrap(), 0);
         let outcome = export.selection.scan(&export.reader, &mut |_| {
             if rows == 0 {
@@ -145,6 +143,8 @@ fn times_are_read_in_the_zone_across_a_change_to_summer_time() {
         ("today", "2027-03-29T00:00:00.000+02:00"),
         ("yesterday", "2027-03-28T00:00:00.000+01:00"),
         ("2027-01-31", "2027-01-31T00:00:00.000+01:00"),
+        ("1801382400", "2027-01-31T09:00:00.000+01:00"),
+        ("1801382400500", "2027-01-31T09:00:00.500+01:00"),
         ("2027-01-31 08:00", "2027-01-31T08:00:00.000+01:00"),
         ("2027-01-31T08:00:00.5Z", "2027-01-31T09:00:00.500+01:00"),
     ] {

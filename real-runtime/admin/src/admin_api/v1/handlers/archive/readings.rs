@@ -1,8 +1,8 @@
 //! The routes that read the archive, with the rights of the caller.
 
 use super::{describe_lack, unexpected_response};
-use crate::admin_api::archive::now_ms;
 use crate::admin_api::archive::queries::{ArchiveQuery, QueryKind};
+use crate::admin_api::archive::{now_ms, policy};
 use crate::admin_api::v1::body::{FileDownload, Json};
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
@@ -17,8 +17,8 @@ use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_common::admin_types::archive::{
-    ArchiveGaps, ArchiveGapsQuery, ArchivedTopics, ArchivedTopicsQuery, ExportFormat, ExportQuery, Plot,
-    PlotQuery, ReadingSelection, WARNINGS_TRAILER,
+    ArchiveGaps, ArchiveGapsQuery, ArchivedTopics, ArchivedTopicsQuery, ArrivalPeriod, ExportFormat,
+    ExportQuery, Plot, PlotQuery, ReadingSelection, WARNINGS_TRAILER,
 };
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
@@ -43,6 +43,7 @@ pub(in crate::admin_api::v1) async fn export(
         ExportFormat::Csv => "text/csv; charset=utf-8",
         ExportFormat::Json => "application/json",
         ExportFormat::Jsonl => "application/x-ndjson",
+        ExportFormat::Parquet => "application/vnd.apache.parquet",
     };
     let is_partial = query.selection.partial;
     Ok(download(media_type, start(&call, QueryKind::Export(query), is_partial).await?))
@@ -72,6 +73,13 @@ pub(in crate::admin_api::v1) async fn plot(
     let (stream, lack) = start(&call, QueryKind::Plot(query), true).await?;
     let mut plot: Plot = collect(stream).await?;
     plot.warnings.extend(lack);
+    let range = ArrivalPeriod { from_ms: plot.since_ms, to_ms: plot.until_ms.min(now_ms()) };
+    let unarchived = policy(call.node()).unwrap_or_default().unarchived(&topic);
+    let held = ArrivalPeriod { from_ms: plot.first_state_ms, to_ms: plot.since_ms };
+    // Readings from before the archive's start were imported, and the import has their changes too.
+    plot.first_state
+        .take_if(|_| unarchived.iter().any(|it| it.from_ms > 0 && it.intersection(held).is_some()));
+    plot.unarchived = unarchived.into_iter().filter_map(|period| period.intersection(range)).collect();
     Ok(Json(plot))
 }
 

@@ -15,10 +15,11 @@
 //! | `{"t":ovf,"h":60}`, `{"t":,"h":60}` | the text `ovf`, or an empty text |
 //! | `{"t":21.5,"h":6`, `{"t":1 "h":2}`, `{"t":1}{"t":2}` | missing, like all fields of this message |
 
-use super::cell::{self, Cell, DEPTH_MAX};
+use crate::cell::{self, Cell};
+use crate::json::{DEPTH_MAX, quote};
 
 /// The JSON object or array that `text` stands for.
-pub(super) fn parse(text: &str) -> Option<String> {
+pub(crate) fn parse(text: &str) -> Option<String> {
     let text = text.trim();
     if text.starts_with('"') {
         // The sender has encoded its JSON twice.
@@ -105,7 +106,7 @@ impl<'a> LenientJsonParser<'a> {
             if key.is_empty() {
                 return None;
             }
-            self.json.push_str(&cell::quote(key));
+            self.json.push_str(&quote(key));
         }
         self.eat(':').then_some(())?;
         self.json.push(':');
@@ -148,7 +149,7 @@ impl<'a> LenientJsonParser<'a> {
             // In `{a:1;b:2}`, the colon belongs to another member.
             ParseContext::Member { has_quoted_key: false } if word.contains(':') => return None,
             ParseContext::Member { .. } => {
-                self.decimal_comma(word).or_else(|| scalar(word)).unwrap_or_else(|| cell::quote(word))
+                self.decimal_comma(word).or_else(|| scalar(word)).unwrap_or_else(|| quote(word))
             }
         };
         self.json.push_str(&json);
@@ -190,7 +191,7 @@ fn scalar(word: &str) -> Option<String> {
     match word.to_ascii_lowercase().as_str() {
         constant @ ("true" | "false" | "null") => Some(constant.to_owned()),
         "none" => Some("null".to_owned()),
-        _ if cell::is_non_finite(unsigned) => Some(cell::quote(unsigned)),
+        _ if cell::is_non_finite(unsigned) => Some(quote(unsigned)),
         _ => cell::lenient_number(word),
     }
 }

@@ -1,29 +1,29 @@
 //! Recognizes numbers that were sent as text, such as the JSON string `"21.5"`.
 
-use super::cell::lenient_number;
+use crate::cell::lenient_number;
+use crate::unit;
 
 /// A spreadsheet keeps this many significant digits.
 const DIGITS_MAX: usize = 15;
 /// A longer integer with a plus sign is more likely a telephone number.
 const SIGNED_DIGITS_MAX: usize = 6;
-/// The most characters in a unit, such as `km/h` or `µg/m³`.
-const UNIT_LEN_MAX: usize = 5;
 
+/// A number within text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum NumericText {
+pub enum NumericText<'a> {
     /// A number, converted to JSON syntax.
     Number(String),
     /// Text such as `21,5`, and its number if the comma is a decimal separator. It may also separate two values.
     Comma(String),
-    /// Text such as `21.5 °C` or `60%`.
-    WithUnit,
+    /// The number and the unit of text such as `21.5 °C` or `60%`.
+    WithUnit(String, &'a str),
     /// An integer with leading zeros, such as `07`. It may be a reading or an identifier.
     Padded,
 }
 
-impl NumericText {
+impl<'a> NumericText<'a> {
     /// Returns `None` for other text, including identifiers such as `12E3` and `+4930123`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &'a str) -> Option<Self> {
         let text = text.trim();
         let text = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
         if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) {
@@ -39,12 +39,8 @@ impl NumericText {
         if let Some((whole, fraction)) = text.split_once(',').filter(|(_, fraction)| !fraction.is_empty()) {
             return lenient_number(&format!("{whole}.{fraction}")).map(NumericText::Comma);
         }
-        let number = text.trim_end_matches(|last: char| !last.is_ascii_digit());
-        let unit = text[number.len()..].trim_start();
-        // Without a space or a point, text such as `12AB` is more likely an identifier.
-        let is_separate = text.contains([' ', '.', '%', '°']);
-        let has_unit = is_separate && (1..=UNIT_LEN_MAX).contains(&unit.chars().count());
-        (has_unit && lenient_number(number).is_some()).then_some(NumericText::WithUnit)
+        let (number, unit) = unit::split(text)?;
+        lenient_number(number).map(|number| NumericText::WithUnit(number, unit))
     }
 }
 
@@ -63,7 +59,7 @@ fn is_identifier(number: &str) -> bool {
 }
 
 /// Whether a spreadsheet changes the last digits of the JSON number `number`, which is then often an identifier.
-pub(super) fn is_long_integer(number: &str) -> bool {
+pub fn is_long_integer(number: &str) -> bool {
     let digits = number.trim_start_matches('-').trim_end_matches('0');
     digits.len() > DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit())
 }
