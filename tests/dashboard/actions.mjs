@@ -407,8 +407,8 @@ const TESTS = {
     const { name, text } = await page.download("Download CSV");
     assert.match(name, /^tree[\w-]+freezer\.csv$/);
     const [header, first, , last] = text.split("\r\n");
-    assert.equal(header, "\ufefftime,topic,field,value,payload,bytes,truncated");
-    assert.match(first, /^[\d-]+T[\d:.]+Z,"tree.*,-80\.5,"\{""id"":1,/);
+    assert.equal(header, "\ufefftime,topic,field,value,unit,payload,bytes,truncated");
+    assert.match(first, /^[\d-]+T[\d:.]+Z,"tree.*,-80\.5,,"\{""id"":1,/);
     assert.match(last, /,,'=1\+1,4,false$/);
     assert.equal(await client.subscribe(`${root}/#`), GRANTED);
     await page.click("Publish here");

@@ -148,7 +148,7 @@ class Tab {
 
   /** Presses a key that has no character, or Enter. */
   async press(key) {
-    const code = { Enter: 13, Escape: 27, Delete: 46, ArrowLeft: 37, ArrowRight: 39 }[key];
+    const code = { Tab: 9, Enter: 13, Escape: 27, Delete: 46, ArrowLeft: 37, ArrowRight: 39 }[key];
     await this.tell("Input.dispatchKeyEvent", {
       type: "keyDown",
       key,

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { daysAgo, FREEZER, MARKUP, PRESSURE, ROOM, SPIKE } from "./archive.mjs";
+import { daysAgo, FREEZER, HEATER, MARKUP, NEW, PRESSURE, ROOM, SPIKE, VACUUM } from "./archive.mjs";
 import { open } from "./browser.mjs";
 import { checkIsolation } from "./check.mjs";
 import { serve } from "./mock.mjs";
@@ -66,6 +66,44 @@ async function inkAt(time_ms) {
   })()`);
 }
 
+/**
+ * The lowest and highest blue pixel of the first plot within two pixels of a time, in tenths of its height.
+ * @param {number} time_ms
+ * @returns {Promise<number[]>}
+ */
+async function heightsAt(time_ms) {
+  const { x } = await positionOf(time_ms);
+  return tab.value(`(() => {
+    const canvas = document.querySelector(".series canvas"), outer = canvas.getBoundingClientRect();
+    const { top, height } = document.querySelector(".series .u-over").getBoundingClientRect();
+    const { data } = canvas.getContext("2d").getImageData(${x} - outer.x - 2, top - outer.top - 2, 5, height + 4);
+    const heights = [];
+    for (let i = 0; i < data.length; i += 4)
+      if (data[i + 3] > 120 && data[i + 2] - data[i] > 100) heights.push(1 - (Math.floor(i / 20) - 2) / height);
+    return heights.length ? [heights.at(-1), heights[0]].map(it => Math.abs(Math.round(10 * it))) : [];
+  })()`);
+}
+
+/**
+ * The line of single readings at `times`, which alternate between 0 and 1.
+ * @param {number[]} times
+ * @param {object} [rest] further members of the plot
+ * @returns {Promise<{ segments: number[][], unarchived: number[][] }>} the start and the end of each
+ */
+async function lineOf(times, rest) {
+  const points = times.map((time_ms, i) => ({
+    ...Object.fromEntries(["first", "last", "min", "max", "mean"].map(name => [name, i % 2])),
+    ...{ time_ms, last_ms: time_ms, count: 1 },
+  }));
+  const plot = { since_ms: 0, until_ms: 1000, step_ms: 1, states: [], gaps: [], unarchived: [], points, ...rest };
+  return tab.value(`import("/page/plot/line.js").then(it => it.lineOf(${json(plot)}, 0)).then(line => ({
+    segments: line.segments.map(it => [it[0].time_ms, it.at(-1).time_ms]),
+    unarchived: line.unarchived.map(it => [it.from_ms, it.to_ms]),
+  }))`);
+}
+
+const dates = () => tab.value(`[...document.querySelectorAll(".dates input")].map(input => input.value)`);
+
 /** @param {() => boolean} condition */
 async function eventually(condition) {
   for (const end = Date.now() + 60000; !condition(); await sleep(20)) assert.ok(Date.now() < end, `${condition}`);
@@ -89,16 +127,109 @@ test("no line crosses a silence", async t => {
   await tab.value(`document.querySelector("[name=overlay]").click()`);
   assert.ok((await inkAt(daysAgo(230))).line > 0);
   assert.equal((await inkAt(daysAgo(210))).line, 0);
-  for (const [readings, lengths] of [
+  for (const [readings, segments] of [
     [[], []],
-    [[0, 1000], [1, 1]],
-    [[0, 10, 20, 40, 50, 500, 510], [5, 2]],
-    [[0, 10, 20, 30, 40, 50, 150, 250, 350, 450, 550, 650, 750], [13]],
-  ]) {
-    const plot = { points: readings.map(time_ms => ({ time_ms, count: 1 })), step_ms: 1, gaps: [] };
-    const call = `import("/page/archive/gaps.js").then(gaps => gaps.segments(${json(plot)}).map(it => it.length))`;
-    assert.deepEqual(await tab.value(call), lengths);
+    [[0, 900], [[0, 0], [900, 900]]],
+    [[0, 10, 20, 40, 50, 500, 510], [[0, 50], [500, 510]]],
+    [[0, 10, 20, 30, 200, 400, 600, 610, 620], [[0, 30], [200, 200], [400, 400], [600, 620]]],
+  ])
+    assert.deepEqual((await lineOf(/** @type {number[]} */ (readings))).segments, segments);
+});
+
+test("a state holds through a silence, but not through a gap or an unarchived period", async t => {
+  await visit(t, [HEATER], "year");
+  await page.shows("last ON", "7 readings", "Not archived: 1 period");
+  const expected = { 330: [], 275: [9, 9], 225: [1, 1], 200: [1, 9], 110: [9, 9], 80: [], 65: [1, 1], 40: [], 5: [9, 9] };
+  for (const [days, heights] of Object.entries(expected))
+    assert.deepEqual(await heightsAt(daysAgo(Number(days))), heights, `${days} days ago`);
+  await page.click("Week");
+  await page.shows("ON before this range");
+});
+
+test("only the parts of an unarchived period without imported readings are marked", async t => {
+  await visit(t, [], "day");
+  const unarchived = [{ from_ms: 0, to_ms: 800 }];
+  assert.deepEqual(await lineOf([5, 15, 25, 500, 510], { unarchived }), {
+    segments: [[5, 25], [500, 510]],
+    unarchived: [[25, 500], [510, 800]],
+  });
+  assert.deepEqual(await lineOf([100, 110, 500, 900], { unarchived, states: ["OFF", "ON"] }), {
+    segments: [[100, 500], [900, 1000]],
+    unarchived: [[0, 100], [500, 800]],
+  });
+});
+
+test("a logarithmic axis and its limits stay in the link, and hidden values are reported", async t => {
+  await visit(t, [VACUUM], "year");
+  await page.shows("last 0.001 mbar", "min 0 mbar · max 1000 mbar");
+  assert.deepEqual(await heightsAt(daysAgo(120)), [0, 0]);
+  await page.click("Axis");
+  await tab.value(`document.querySelector("[name=log]").click()`);
+  await page.shows("A logarithmic axis cannot show the values of 0 or less.");
+  assert.deepEqual(await heightsAt(daysAgo(120)), [5, 5]);
+  await page.fill({ max: "1" });
+  await tab.press("Enter");
+  await page.shows("Some values are outside the axis limits.");
+  assert.equal(await tab.value("location.hash"), `#history?topic=${VACUUM}&field=&log=true&max=1&range=year`);
+  await tab.value("document.body.replaceChildren(), location.reload()");
+  await page.shows("Some values are outside the axis limits.");
+  assert.deepEqual([await heightsAt(daysAgo(250)), await heightsAt(daysAgo(120))], [[], [10, 10]]);
+  await page.fill({ min: "0" });
+  await tab.press("Enter");
+  await page.shows("The axis limits are ignored");
+});
+
+test("only lines with the same unit share a plot", async t => {
+  await visit(t, [FREEZER, VACUUM, HEATER, ROOM], "month");
+  await tab.value(`document.querySelector("[name=overlay]").click()`);
+  assert.equal(await countOf(".series canvas"), 3);
+});
+
+test("a further topic and the arrival time reload all plots", async t => {
+  const { archive } = await visit(t, [FREEZER], "all");
+  const pending = () => [...archive.pending].map(query => [query.get("topic"), query.get("arrival_time")]).sort();
+  archive.isStalled = true;
+  await tab.value(`document.querySelectorAll(".picker li input")[1].click()`);
+  await eventually(() => json(pending()) === json([[FREEZER, null], [ROOM, null]]));
+  await tab.value(`document.querySelector("[name=arrival_time]").click()`);
+  await eventually(() => json(pending()) === json([[FREEZER, "true"], [ROOM, "true"]]));
+  archive.isStalled = false;
+  await page.click("Week");
+  assert.match((await page.download("Download CSV")).text, /arrival_time=true/);
+});
+
+test("a few minutes of readings fill the first plot, which two keys reach from its topic", async t => {
+  await visit(t, [NEW], "");
+  const [since, until] = (await dates()).map(Date.parse);
+  assert.ok(until - since < 3600000);
+  await tab.value(`document.querySelector(".picker :checked").focus()`);
+  for (const key of ["Tab", "Enter"]) await tab.press(key);
+  assert.equal(await tab.value("document.activeElement.className"), "time-plot");
+});
+
+test("days follow the calendar when summer time ends", async t => {
+  await tab.tell("Emulation.setTimezoneOverride", { timezoneId: "Europe/Berlin" });
+  t.after(() => tab.tell("Emulation.setTimezoneOverride", { timezoneId: "" }));
+  await visit(t, [FREEZER], "today");
+  await tab.value(`location.hash = "#history?topic=${FREEZER}&since=2020-10-25T23:00:00Z&until=2020-10-26T23:00:00Z"`);
+  await page.shows("no reading of this topic in this range");
+  for (const day of [25, 24]) {
+    await page.click("Earlier");
+    assert.deepEqual(await dates(), [`2020-10-${day}T00:00`, `2020-10-${day + 1}T00:00`]);
   }
+});
+
+test("the view shows the archive's state, and recovers and finds new topics by itself", async t => {
+  const { archive } = await visit(t, [FREEZER], "day");
+  await page.shows("1 filter · 12 MiB of 256 MiB · 1 of 2 copies complete · about 812 days left");
+  await tab.value(`document.querySelector(".overview summary").click()`);
+  await page.shows("lab/#", "400 days", "210,240", "no response");
+  archive.refusal = { status: 503, error: "the node is starting" };
+  await page.click("Week");
+  await page.shows("The node is starting.");
+  archive.refusal = null;
+  archive.topics.push("lab/latest");
+  await page.shows("min -80 · max -80", "lab/latest");
 });
 
 test("the plots follow a change of the colour scheme", async t => {
@@ -125,12 +256,14 @@ test("a drag zooms in and refetches, and Back undoes it", async t => {
 
 test("the keyboard sets dates, moves the range and reads values", async t => {
   await visit(t, [FREEZER], "day");
-  const dates = `[...document.querySelectorAll(".dates input")]`;
-  await tab.value(`${dates}.forEach((input, i) => ((input.value = "2020-01-0" + (3 + 4 * i) + "T00:00"), input.focus()))`);
+  await tab.value(`document.querySelectorAll(".dates input").forEach((input, i) => {
+    input.value = "2020-01-0" + (3 + 4 * i) + "T00:00:30";
+    input.focus();
+  })`);
   await tab.press("Enter");
   await page.shows("no reading of this topic in this range");
   for (const label of ["Zoom in", "Earlier"]) await page.click(label);
-  assert.deepEqual(await tab.value(`${dates}.map(input => input.value)`), ["2020-01-02T00:00", "2020-01-04T00:00"]);
+  assert.deepEqual(await dates(), ["2020-01-02T00:00:30", "2020-01-04T00:00:30"]);
   await page.click("Hour");
   await loaded();
   await tab.value(`document.querySelector(".series .time-plot").focus()`);
@@ -204,7 +337,7 @@ test("at most two plots load at once, and outdated requests are cancelled", asyn
 
 test("a refusal is shown and can be retried, and a cluster without an archive names the command", async t => {
   const { archive } = await visit(t, [FREEZER], "day");
-  for (const status of [429, 503]) {
+  for (const status of [429, 500]) {
     archive.refusal = { status, error: `refused with ${status}` };
     await page.click("Week");
     await page.shows(`Refused with ${status}.`);
@@ -224,11 +357,22 @@ test("a download across a gap says so", async t => {
   await page.shows("The file can lack readings, because its period has 1 gap.");
 });
 
+test("a download that no copy can confirm is offered, and a double click does not cancel it", async t => {
+  const { archive } = await visit(t, [FREEZER], "yesterday");
+  archive.isConfirmed = false;
+  await tab.value(`(button => [1, 2].forEach(detail => button.dispatchEvent(new MouseEvent("click", { detail }))))(
+    [...document.querySelectorAll(".history button")].find(button => button.textContent === "Download CSV"))`);
+  await page.shows("This copy may lack readings. No file was saved.");
+  assert.match((await page.download("Download anyway")).text, /partial=true/);
+  await page.shows("no copy could confirm that it is complete");
+});
+
 test("a download has the plotted topics and times, and an interrupted one saves no file", async t => {
   const { archive } = await visit(t, [FREEZER, MARKUP], "week");
   await page.click("Earlier");
   const { name, text } = await page.download("Download CSV");
-  const [query, shown] = [new URLSearchParams(text), await link()];
+  assert.equal(text[0], "\ufeff");
+  const [query, shown] = [new URLSearchParams(text.slice(1)), await link()];
   assert.equal(name, "readings.csv");
   assert.deepEqual(query.getAll("filter"), [FREEZER, MARKUP]);
   for (const name of ["since", "until"]) assert.equal(query.get(name), shown.get(name));

@@ -20,6 +20,8 @@ export class Lab {
   constructor(isHostile) {
     const hostile = isHostile ? HOSTILE : [];
     this.devices = range(1000, i => device(i, hostile[i]));
+    /** The samples of a topic's payload, if they are not simply its JSON numbers. */
+    this.samples = new Map();
     /** Fixed payloads by topic; null is binary. Other topics have a changing number. */
     this.payloads = new Map([["lab/room1/camera", null], ...hostile.map(text => [text, text])]);
     const rooms = range(9, i => `lab/room${i + 1}`);
@@ -53,7 +55,22 @@ export class Lab {
     if (this.children.has(topic)) return null;
     const text = this.payloads.has(topic) ? this.payloads.get(topic) : (20 + Math.sin(Date.now() / 5000)).toFixed(2);
     const bytes = text?.length ?? 4096;
-    return { time_ms: Date.now(), age_s: 0, bytes, text: text?.slice(0, 100), is_truncated: bytes > 100 };
+    const time_ms = Date.now();
+    const defaults = { time_ms, field: "", is_metadata: false, unit: "", base_unit: "", exponent: 0, pair: [] };
+    const samples = (this.samples.get(topic) ?? numbersOf(text)).map(sample => ({ ...defaults, ...sample }));
+    return { time_ms, age_s: 0, bytes, text: text?.slice(0, 100), is_truncated: bytes > 100, samples };
+  }
+}
+
+function numbersOf(text) {
+  const leaves = (value, keys) => {
+    if (typeof value === "number") return [{ field: keys.join("."), number: value }];
+    return typeof value === "object" ? Object.entries(value ?? {}).flatMap(([key, it]) => leaves(it, [...keys, key])) : [];
+  };
+  try {
+    return leaves(JSON.parse(text), []);
+  } catch {
+    return [];
   }
 }
 

@@ -60,6 +60,7 @@ async function answer(scene, request, response) {
   };
   const answers = {
     "/api/v1/whoami": () => ({ role: "monitor" }),
+    "/api/v1/archive": () => scene.archive.status,
     "/api/v1/history": () => scene.history(Number(searchParams.get("after_ms"))),
     "/api/v1/cluster": () => {
       scene.tick();

@@ -206,6 +206,7 @@ test("the topic tree", async t => {
 
   await t.test("shows and plots the measured value of a payload that begins with identifiers", async () => {
     scene.lab.payloads.set("lab/room2/scale", '{"boot":70091588971726,"seq":7,"measuredMs":1799000000000,"grams":21.5}');
+    scene.lab.samples.set("lab/room2/scale", [{ field: "grams", number: 21.5 }, { field: "seq", number: 7, is_metadata: true }]);
     await page.shows("grams 21.5");
     await page.click("lab/room2/scale");
     await page.shows("min 21.5 · max 21.5");
@@ -239,18 +240,41 @@ test("the topic tree", async t => {
       assert.equal(await inModule("csv", `module.csvCell(${JSON.stringify(cell)})`), expected);
   });
 
-  await t.test("finds only complete numbers in a payload", async () => {
-    for (const [text, is_truncated, expected] of [
-      ["-2e3", false, { "": -2000 }],
-      ["21.5 °C", false, { "": 21.5 }],
-      ['{"a":[1,null,"2"],"b.c":true,"d":"2026-01-01"}', false, { "a[0]": 1, "a[2]": 2, '["b.c"]': 1 }],
-      ['{"a":"},","b":{"c":1,"d":23', true, { "b.c": 1 }],
-      ["123", true, {}],
-      ...["", "null", "1e999", "1,5", "3fa9", null].map(text => [text, false, {}]),
-    ]) {
-      const call = `Object.fromEntries(module.numericFields(${JSON.stringify({ text, is_truncated })}))`;
-      assert.deepEqual(await inModule("topics/payload", call), expected, `${text}`);
-    }
+  await t.test("plots numbers on the scale of the first, and counts the others", async () => {
+    const topic = "lab/room2/humidity";
+    const report = (number, unit, base_unit, exponent) => scene.lab.samples.set(topic, [{ number, unit, base_unit, exponent }]);
+    await page.search(topic);
+    report(950, "mV", "V", -3);
+    await page.click(topic);
+    await page.shows("min 950 mV · max 950 mV");
+    report(1.05, "V", "V", 0);
+    await page.shows("min 950 mV · max 1050 mV");
+    report(2, "A", "A", 0);
+    await page.shows("without a number in mV", "min 950 mV · max 1050 mV");
+  });
+
+  await t.test("plots states, and the keyboard skips from a topic to its plot", async () => {
+    const topic = "lab/room2/door";
+    scene.lab.samples.set(topic, [{ state: "open", pair: ["closed", "open"] }]);
+    await page.search(topic);
+    await page.click(topic);
+    await tab.until(`document.querySelector("#topic .plot:has(.states) b").textContent === "open"`);
+    for (const key of ["Tab", "Enter"]) await tab.press(key);
+    assert.equal(await tab.value("document.activeElement.className"), "time-plot states");
+  });
+
+  await t.test("breaks a live line at a silence, and keeps every value of a batch", async () => {
+    const values = [0, 1, 2, 3, 93, 94].map(second => {
+      const time_ms = 1e12 + 1000 * second;
+      const samples = [1, 9.5].map(number => ({ time_ms, field: "", number, unit: "", base_unit: "", exponent: 0, pair: [] }));
+      return { time_ms, age_s: 0, bytes: 7, text: "[1,9.5]", samples };
+    });
+    const call = `import("/page/plot/line.js").then(({ lineOf }) => {
+      const samples = new module.Samples("topic", () => "");
+      for (const value of ${JSON.stringify(values)}) samples.add(value);
+      return lineOf(samples.plot(""), 0).segments.map(segment => segment.map(point => point.max));
+    })`;
+    assert.deepEqual(await inModule("topics/samples", call), [[9.5, 9.5, 9.5, 9.5], [9.5, 9.5]]);
   });
   checkIsolation(tab, url);
 });

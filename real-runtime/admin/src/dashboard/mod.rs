@@ -17,8 +17,11 @@ const FILES: &[StaticAsset] = files! {
     "alerts.js": SCRIPT,
     "api.js": SCRIPT,
     "app.js": SCRIPT,
+    "archive/axisform.js": SCRIPT,
+    "archive/download.js": SCRIPT,
     "archive/gaps.js": SCRIPT,
     "archive/link.js": SCRIPT,
+    "archive/overview.js": SCRIPT,
     "archive/picker.js": SCRIPT,
     "archive/plots.js": SCRIPT,
     "archive/queries.js": SCRIPT,
@@ -64,21 +67,24 @@ const FILES: &[StaticAsset] = files! {
     "panels/topics.js": SCRIPT,
     "panels/trace.js": SCRIPT,
     "panels/users.js": SCRIPT,
+    "plot/axis.js": SCRIPT,
+    "plot/captions.js": SCRIPT,
+    "plot/line.js": SCRIPT,
+    "plot/paint.js": SCRIPT,
+    "plot/timeplot.js": SCRIPT,
     "problems.js": SCRIPT,
     "ring.js": SCRIPT,
     "status.js": SCRIPT,
     "style.css": STYLE,
     "tables.js": SCRIPT,
     "tabs.js": SCRIPT,
-    "timeplot.js": SCRIPT,
     "toolbar.js": SCRIPT,
     "topics/details.js": SCRIPT,
-    "topics/measurement.js": SCRIPT,
-    "topics/payload.js": SCRIPT,
     "topics/plot.js": SCRIPT,
     "topics/samples.js": SCRIPT,
     "topics/selection.js": SCRIPT,
     "topics/tree.js": SCRIPT,
+    "topics/values.js": SCRIPT,
     "vendor/uplot/LICENSE": TEXT,
     "vendor/uplot/uPlot.esm.js": SCRIPT,
     "vendor/uplot/uPlot.min.css": STYLE,
@@ -102,7 +108,7 @@ mod tests {
     fn every_file_of_the_page_is_served() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
         let mut on_disk = BTreeSet::new();
-        for prefix in ["", "archive/", "panels/", "topics/", "vendor/uplot/"] {
+        for prefix in ["", "archive/", "panels/", "plot/", "topics/", "vendor/uplot/"] {
             for file in std::fs::read_dir(dir.join(prefix)).expect("the directory exists") {
                 let name = file.expect("readable").file_name().into_string().expect("a UTF-8 name");
                 on_disk.insert(format!("{prefix}{name}"));

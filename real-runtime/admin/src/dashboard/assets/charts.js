@@ -3,7 +3,7 @@
 import { make, setText } from "./dom.js";
 import { showDrops } from "./drops.js";
 import { latency, mark, rate, time } from "./numbers.js";
-import { colour } from "./timeplot.js";
+import { colour } from "./plot/paint.js";
 import { choice } from "./toolbar.js";
 import uPlot from "./vendor/uplot/uPlot.esm.js";
 

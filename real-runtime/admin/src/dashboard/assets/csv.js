@@ -18,16 +18,16 @@ const INNER_FORMULA = /[;\t\r\n](?=[ "]*[-+=@])/g;
  */
 export function downloadCsv(name, rows) {
   const lines = rows.map(row => `${row.map(csvCell).join(",")}\r\n`);
-  saveCsv(name, new Blob([BYTE_ORDER_MARK, ...lines], { type: "text/csv" }));
+  saveCsv(name, new Blob(lines));
 }
 
 /**
- * Saves `content` in a file that is named after `name`.
+ * Saves `content`, after a byte order mark, in a file that is named after `name`.
  * @param {string} name
  * @param {Blob} content
  */
 export function saveCsv(name, content) {
-  const href = URL.createObjectURL(content);
+  const href = URL.createObjectURL(new Blob([BYTE_ORDER_MARK, content], { type: "text/csv" }));
   const stem = name.slice(0, FILE_NAME_MAX).match(/[\p{L}\d]+/gu)?.join("-") ?? "values";
   make("a", { href, download: `${stem}.csv` }).click();
   URL.revokeObjectURL(href);

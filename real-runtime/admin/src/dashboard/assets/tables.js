@@ -36,6 +36,9 @@ export const link = (text, click) => make("button", { type: "button", class: "li
 
 export const button = (label, click) => make("button", { type: "button", click }, label);
 
+/** A button that only the keyboard reaches. It skips the controls between a topic and its plot. */
+export const skipToPlot = click => make("button", { type: "button", class: "skip", "aria-label": "Go to plot", click });
+
 /** The last column of a list. `buttons(row)` returns its buttons. */
 export const actionColumn = buttons => ({
   name: "Actions",

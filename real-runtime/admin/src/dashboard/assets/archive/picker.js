@@ -3,6 +3,7 @@
 import { RequestError } from "../api.js";
 import { make, sentence, setText, untrusted } from "../dom.js";
 import { count, plural } from "../numbers.js";
+import { skipToPlot } from "../tables.js";
 import { searchField } from "../toolbar.js";
 import { SOURCES_MAX } from "./link.js";
 import { fetchTopics } from "./queries.js";
@@ -13,24 +14,32 @@ export class TopicPicker {
   /** @type {string[]} */
   #chosen = [];
   #loading = new AbortController();
+  #isLoading = false;
   #list = make("ul");
   #note = make("output");
   /** @type {HTMLInputElement} */
   #search = searchField("Search archived topics", () => this.load());
 
   /**
-   * @param {(topic: string, isChosen: boolean) => void} toggle
-   * @param {(error: RequestError) => void} failed
+   * @param {{
+   *   toggle: (topic: string, isChosen: boolean) => void, focusPlot: (topic: string) => void,
+   *   failed: (error: RequestError) => void,
+   * }} listeners
    */
-  constructor(toggle, failed) {
-    this.toggle = toggle;
-    this.failed = failed;
+  constructor(listeners) {
+    this.listeners = listeners;
     /** @type {HTMLDetailsElement} */
     this.element = make("details", { class: "picker", open: true }, make("summary", "Archived topics"));
     this.element.append(this.#search, this.#note, this.#list);
   }
 
-  async load() {
+  /** Looks for new topics. The list stays if that fails. */
+  poll() {
+    if (!this.#isLoading) this.load(true);
+  }
+
+  async load(keepsList = false) {
+    this.#isLoading = true;
     this.#loading.abort();
     const { signal } = (this.#loading = new AbortController());
     try {
@@ -42,9 +51,11 @@ export class TopicPicker {
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       if (signal.aborted) return;
-      this.#showTopics([]);
+      if (!keepsList) this.#showTopics([]);
       this.#showNote("error", sentence(error.message));
-      this.failed(error);
+      this.listeners.failed(error);
+    } finally {
+      if (!signal.aborted) this.#isLoading = false;
     }
   }
 
@@ -60,12 +71,16 @@ export class TopicPicker {
 
   /** @param {string[]} topics */
   #showTopics(topics) {
+    if (JSON.stringify(topics) === JSON.stringify([...this.#boxes.keys()])) return;
+    const [focused] = [...this.#boxes].find(([, box]) => box.closest("li")?.contains(document.activeElement)) ?? [];
     this.#boxes = new Map(topics.map(topic => [topic, make("input", { type: "checkbox" })]));
     const items = [...this.#boxes].map(([topic, box]) => {
-      box.addEventListener("change", () => this.toggle(topic, box.checked));
-      return make("li", make("label", { class: "check" }, box, untrusted(topic)));
+      box.addEventListener("change", () => this.listeners.toggle(topic, box.checked));
+      const skip = skipToPlot(() => this.listeners.focusPlot(topic));
+      return make("li", make("label", { class: "check" }, box, untrusted(topic)), skip);
     });
     this.#list.replaceChildren(...items);
+    if (focused !== undefined) this.#boxes.get(focused)?.focus({ preventScroll: true });
     this.mark(this.#chosen);
   }
 

@@ -1,7 +1,6 @@
 // Requests to the routes that read the archive. They accept the admin token or an MQTT user's login.
 
 import { ApiError, parse, request, RequestError, tokens } from "../api.js";
-import { measuredFirst } from "../topics/measurement.js";
 
 /**
  * @typedef {import("quorate-api").Schemas["Plot"]} Plot
@@ -34,6 +33,13 @@ export const hasStatus = (error, ...statuses) => error instanceof ApiError && st
 export const isMissingArchive = error => hasStatus(error, 404, 409);
 
 /**
+ * Whether the node is away or not ready, which usually ends by itself.
+ * @param {unknown} error
+ */
+export const isTemporary = error =>
+  hasStatus(error, 503) || (error instanceof RequestError && !(error instanceof ApiError));
+
+/**
  * @param {string} path
  * @param {Record<string, string | undefined>} parameters unlike elsewhere, an empty value is sent
  * @param {AbortSignal} cancelled
@@ -46,7 +52,7 @@ async function read(path, parameters, cancelled, authorization = storedAuthoriza
 }
 
 /**
- * The archived topics that contain `search`, and that the user may read.
+ * The archived topics that contain `search` or match it as a filter, and that the user may read.
  * @param {string} search
  * @param {AbortSignal} signal
  * @param {string} [authorization] overrides the stored login
@@ -55,17 +61,18 @@ async function read(path, parameters, cancelled, authorization = storedAuthoriza
 export const fetchTopics = (search, signal, authorization) => read("topics", { search }, signal, authorization);
 
 /**
- * Plots a source. The returned `field` is null if the source names none, and no reading has a number.
+ * Plots a source. The returned `field` is null if the source names none, and no reading has a value.
  * @param {import("./link.js").Source} source
- * @param {Times} times
+ * @param {Times & { arrivalTime?: boolean }} times
  * @param {number} steps
  * @param {AbortSignal} signal
  * @returns {Promise<{ field: string | null, plot: Plot }>}
  */
-export async function fetchPlot({ topic, field }, { since, until }, steps, signal) {
-  field ??= measuredFirst((await read("plot", { topic, since, until }, signal)).fields).at(0) ?? null;
+export async function fetchPlot({ topic, field }, { since, until, arrivalTime }, steps, signal) {
+  const selection = { topic, since, until, arrival_time: arrivalTime ? "true" : undefined };
+  field ??= (await read("plot", selection, signal)).fields.at(0) ?? null;
   // Even without a field, the warnings tell whether there are readings.
-  return { field, plot: await read("plot", { topic, field: field ?? "", since, until, steps: `${steps}` }, signal) };
+  return { field, plot: await read("plot", { ...selection, field: field ?? "", steps: `${steps}` }, signal) };
 }
 
 /**
@@ -77,14 +84,17 @@ export async function fetchPlot({ topic, field }, { since, until }, steps, signa
 export const fetchGaps = (times, signal) => read("gaps", times, signal);
 
 /**
- * All readings of `topics` as CSV. It resolves only after the last byte, so a file is never incomplete.
+ * All readings of `topics` as CSV. It resolves only after the last byte, so a file is never cut off.
  * @param {string[]} topics at least one
  * @param {{ since: string, until: string }} times
+ * @param {{ arrivalTime?: boolean, partial: boolean }} options `partial` accepts a copy that may lack readings
  * @param {AbortSignal} signal
  * @returns {Promise<Blob>}
  */
-export async function fetchReadings(topics, times, signal) {
+export async function fetchReadings(topics, times, { arrivalTime, partial }, signal) {
   const query = new URLSearchParams({ ...times, all_fields: "true", verbatim: "true" });
+  if (arrivalTime) query.set("arrival_time", "true");
+  if (partial) query.set("partial", "true");
   for (const topic of topics) query.append("filter", topic);
   const response = await request("archive/readings", { query, authorization: storedAuthorization(), signal });
   return response.blob().catch(cause => {

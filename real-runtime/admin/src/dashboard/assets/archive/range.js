@@ -6,20 +6,24 @@ import { fixedTimes, PRESETS } from "./link.js";
 
 /**
  * @typedef {import("./link.js").Times} Times
- * @typedef {import("../timeplot.js").Period} Period
+ * @typedef {import("../plot/timeplot.js").Period} Period
  */
 
 /** How far each button moves the start and the end, in lengths of the range. */
 const STEPS = { Earlier: [-1, -1], Later: [1, 1], "Zoom in": [0.25, -0.25], "Zoom out": [-0.5, 0.5] };
 
-/** @param {number} ms */
-const localText = ms => new Date(ms - new Date(ms).getTimezoneOffset() * 60000).toISOString().slice(0, 16);
+const DAY_MS = 86400000;
+
+/** @param {number} ms a Unix time, which becomes the time on the local clock */
+const localMs = ms => ms - new Date(ms).getTimezoneOffset() * 60000;
+/** @param {number} seconds */
+const localText = seconds => new Date(localMs(seconds * 1000)).toISOString().slice(0, 19);
 
 export class RangeControls {
   /** @type {Period | null} */
   #period = null;
   /** @type {HTMLInputElement[]} */
-  #dates = ["since", "until"].map(name => make("input", { name, type: "datetime-local", required: true }));
+  #dates = ["since", "until"].map(name => make("input", { name, type: "datetime-local", step: 1, required: true }));
 
   /** @param {(times: Times) => void} choose */
   constructor(choose) {
@@ -54,7 +58,8 @@ export class RangeControls {
     // An unchanged period keeps the dates that the user is typing.
     if (period && JSON.stringify(period) !== JSON.stringify(this.#period)) {
       const [since, until] = this.#dates;
-      [since.value, until.value] = [localText(period.since_ms), localText(period.until_ms)];
+      since.value = localText(Math.floor(period.since_ms / 1000));
+      until.value = localText(Math.ceil(period.until_ms / 1000));
       until.setCustomValidity("");
     }
     this.#period = period;
@@ -67,8 +72,14 @@ export class RangeControls {
   #step(start, end) {
     if (!this.#period) return;
     const { since_ms, until_ms } = this.#period;
-    const span = until_ms - since_ms;
-    this.choose(fixedTimes({ since_ms: since_ms + start * span, until_ms: until_ms + end * span }));
+    const days = (localMs(until_ms) - localMs(since_ms)) / DAY_MS;
+    /** @type {(ms: number, lengths: number) => number} */
+    const move = (ms, lengths) => {
+      // Whole days follow the calendar, in which a day can have 23 or 25 hours.
+      if (days < 1 || !Number.isInteger(lengths * days)) return ms + lengths * (until_ms - since_ms);
+      return new Date(ms).setDate(new Date(ms).getDate() + lengths * days);
+    };
+    this.choose(fixedTimes({ since_ms: move(since_ms, start), until_ms: move(until_ms, end) }));
   }
 
   #submit() {

@@ -1,11 +1,11 @@
 // One field of one topic in the History view: its caption, its warnings and its plot.
 
 import { make, readable, sentence, setText, untrusted } from "../dom.js";
-import { exact, fullMoment, plural } from "../numbers.js";
+import { date, fullMoment, moment, plural, time } from "../numbers.js";
+import { describeExtremes, describePoint, describeValue, pointAt } from "../plot/captions.js";
+import { TimePlot } from "../plot/timeplot.js";
 import { button } from "../tables.js";
-import { describeExtremes, nearest, TimePlot } from "../timeplot.js";
-import { measuredFirst } from "../topics/measurement.js";
-import { segments } from "./gaps.js";
+import { AxisForm } from "./axisform.js";
 
 /** @typedef {import("quorate-api").Schemas["Plot"]} Plot */
 
@@ -21,6 +21,7 @@ export class Series {
   isLoading = false;
   /** @type {HTMLSelectElement} */
   #field = make("select", { "aria-label": "Field to plot", hidden: true });
+  #latest = make("span", { class: "latest" });
   #summary = make("span", { class: "summary" });
   #notes = make("div", { class: "notes" });
 
@@ -28,6 +29,7 @@ export class Series {
    * @param {string} topic
    * @param {ConstructorParameters<typeof TimePlot>[0] & {
    *   choose: (field: string) => void, addField: () => void, remove: () => void,
+   *   setAxis: (options: import("../plot/axis.js").AxisOptions) => void,
    * }} listeners
    */
   constructor(topic, listeners) {
@@ -35,24 +37,31 @@ export class Series {
     this.plot = new TimePlot(listeners);
     this.#field.addEventListener("change", () => listeners.choose(this.#field.value));
     this.addField = button("Add field", listeners.addField);
-    const buttons = make("span", { class: "buttons" }, this.addField, button("Remove", listeners.remove));
-    const caption = make("figcaption", make("h2", make("i"), untrusted(topic)), this.#field, this.#summary, buttons);
+    this.axisForm = new AxisForm(listeners.setAxis);
+    const buttons = [this.axisForm.toggle, this.addField, button("Remove", listeners.remove)];
+    const caption = make(
+      "figcaption",
+      make("h2", make("i"), untrusted(topic)),
+      this.#field,
+      make("span", { class: "buttons" }, ...buttons),
+      make("span", { class: "values" }, this.#latest, this.#summary),
+    );
     /** @type {HTMLElement} */
-    this.element = make("figure", { class: "series" }, caption, this.#notes, this.plot.element);
+    this.element = make("figure", { class: "series" }, caption, this.axisForm.element, this.#notes, this.plot.element);
   }
 
-  /** The numeric fields, with the measured values first. */
+  /** The fields with numbers or states, the measured ones first. */
   get fields() {
-    return measuredFirst(this.answer?.fields ?? []);
+    return this.answer?.fields ?? [];
   }
 
   /**
-   * Renders everything but the plot, and returns the line for it.
+   * Renders the caption and the notes.
    * @param {string | null} field
    * @param {number} colour
-   * @returns {import("../timeplot.js").Line}
+   * @param {string[]} axisWarnings
    */
-  render(field, colour) {
+  render(field, colour, axisWarnings) {
     this.element.style.setProperty("--line", `var(--line-${colour})`);
     this.element.ariaBusy = `${this.isLoading}`;
     const fields = [...new Set(field === null ? this.fields : [...this.fields, field])];
@@ -61,26 +70,41 @@ export class Series {
       this.#field.replaceChildren(...fields.map(value => make("option", { value }, readable(value) || "whole payload")));
     this.#field.value = field ?? "";
     this.#field.hidden = fields.length < 2 && !field;
-    const warnings = (this.answer?.warnings ?? []).map(text => make("p", { class: "caution" }, sentence(text)));
-    if (this.error) this.#notes.replaceChildren(make("p", { class: "error", role: "alert" }, sentence(this.error.message)));
-    else if (this.answer?.points.length === 0 && !warnings.length) this.#notes.replaceChildren(make("p", EMPTY));
-    else this.#notes.replaceChildren(...warnings);
+    const texts = [...(this.answer?.warnings ?? []), ...axisWarnings];
+    const notes = texts.map(text => make("p", { class: "caution" }, sentence(text)));
+    if (this.error) notes.push(make("p", { class: "error", role: "alert" }, sentence(this.error.message)));
+    else if (this.answer?.points.length === 0 && !this.answer.warnings.length) notes.push(make("p", EMPTY));
+    this.#notes.replaceChildren(...notes);
+    const last = this.answer?.points.at(-1);
+    const value = this.answer && last && make("b", describeValue(this.answer, last.last));
+    this.#latest.replaceChildren(...(last ? ["last ", value, ` on ${fullMoment(last.last_ms)}`] : []));
     this.point(null);
-    return { segments: this.answer ? segments(this.answer) : [], colour };
   }
 
   /**
-   * Describes the step that is closest to a time, or else the whole range.
+   * Describes the step at a time, or else the whole range.
    * @param {number | null} time_ms
    */
   point(time_ms) {
     this.plot.setCursor(time_ms);
-    const points = this.answer?.points ?? [];
-    if (!points.length) return setText(this.#summary, "");
-    const readings = points.reduce((sum, point) => sum + point.count, 0);
-    if (time_ms === null) return setText(this.#summary, `${describeExtremes(points)} · ${plural(readings, "reading")}`);
-    const point = nearest(points, time_ms);
-    const mean = `mean ${Number(point.mean.toPrecision(6))} · ${describeExtremes([point])}`;
-    setText(this.#summary, `${fullMoment(point.time_ms)} · ${point.min === point.max ? exact(point.min) : mean}`);
+    setText(this.#summary, this.answer ? describe(this.answer, time_ms) : "");
   }
+}
+
+/**
+ * @param {Plot} plot
+ * @param {number | null} time_ms
+ */
+function describe(plot, time_ms) {
+  if (time_ms === null && plot.points.length) {
+    const readings = plot.points.reduce((sum, point) => sum + point.count, 0);
+    return [describeExtremes(plot), plural(readings, "reading")].filter(Boolean).join(" · ");
+  }
+  const point = pointAt(plot, time_ms ?? 0);
+  if (point) {
+    const end = date(point.last_ms) === date(point.time_ms) ? time(point.last_ms) : moment(point.last_ms);
+    const times = `${fullMoment(point.time_ms)}${point.last_ms - point.time_ms < 1000 ? "" : ` to ${end}`}`;
+    return `${times} · ${describePoint(plot, point)}`;
+  }
+  return typeof plot.first_state === "number" ? `${describeValue(plot, plot.first_state)} before this range` : "";
 }

@@ -18,7 +18,7 @@ export function topicsPanel(panel, trace) {
     adminButton("Publish here", () => publish(topic)),
     adminButton("Alert on silence", () => setSilenceRule(topic)),
   ];
-  const tree = new TopicTree(topic => selection.select(topic));
+  const tree = new TopicTree(topic => selection.select(topic), topic => selection.focus(topic));
   const selection = new TopicSelection(actions, topics => (tree.highlight(topics), updateLink()));
   const updateLink = () => {
     const query = selection.query();

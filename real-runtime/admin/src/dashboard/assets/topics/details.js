@@ -3,9 +3,8 @@
 import { fetchJson, RequestError } from "../api.js";
 import { openHistory } from "../archive/link.js";
 import { make, readable, sentence, setText, untrusted, untrustedBlock } from "../dom.js";
-import { ago, bytes, moment } from "../numbers.js";
+import { ago, bytes, moment, plural } from "../numbers.js";
 import { button } from "../tables.js";
-import { measuredFirst } from "./measurement.js";
 import { LivePlot } from "./plot.js";
 import { Samples } from "./samples.js";
 
@@ -20,6 +19,7 @@ export class TopicDetails {
     this.facts = make("p", { class: "remark" });
     this.payload = make("div");
     this.note = make("p");
+    this.omitted = make("p", { class: "caution" });
     this.field = make("select", { name: "field", change: () => this.draw() });
     this.chooser = make("label", { class: "field" }, make("span", "Field to plot"), this.field);
     this.plot = new LivePlot();
@@ -32,8 +32,8 @@ export class TopicDetails {
     const foot = make("div", { class: "topic-actions" }, this.samples.downloadButton, ...actions);
     const past = Object.entries(RANGES).map(([label, range]) => button(label, () => openHistory(topic, this.field.value, range)));
     const archive = make("div", { class: "topic-actions" }, make("span", { class: "soft" }, "History"), ...past);
-    const parts = [this.facts, archive, this.payload, this.chooser, this.plot.element, this.note, this.samples.element];
-    this.element = make("section", head, ...parts, foot);
+    const parts = [this.facts, archive, this.payload, this.chooser, this.plot.element, this.omitted, this.note];
+    this.element = make("section", head, ...parts, this.samples.element, foot);
   }
 
   async refresh() {
@@ -50,12 +50,12 @@ export class TopicDetails {
     const text = value.text ?? null;
     const payload = text === null ? make("i", value.is_withheld ? "not shown" : "binary") : untrustedBlock(value.is_truncated ? `${text}…` : text);
     if (!payload.isEqualNode(this.payload.firstChild)) this.payload.replaceChildren(payload);
-    this.addFields(this.samples.add(value));
-    this.now = value.time_ms + value.age_s * 1000; // the browser's clock may differ from the node's
+    this.samples.add(value);
+    this.addFields((value.samples ?? []).map(sample => sample.field));
     this.draw();
     const notes = [
       value.is_withheld && "This topic is protected. Log in with the admin token to see its live values.",
-      !value.is_withheld && !this.field.length && "The payload has no number to plot.",
+      !value.is_withheld && !this.field.length && "The payload has no number or state to plot.",
       text !== null && value.is_truncated && document.documentElement.dataset.role !== "admin" && "Log in to see more of the payload.",
     ];
     this.showNote("remark", notes.filter(Boolean).join(" "));
@@ -63,7 +63,7 @@ export class TopicDetails {
 
   addFields(paths) {
     const known = new Set([...this.field.options].map(option => option.value));
-    for (const path of measuredFirst(paths))
+    for (const path of new Set(paths))
       if (!known.has(path) && this.field.length < FIELDS_MAX)
         this.field.append(make("option", { value: path }, readable(path) || "whole payload"));
   }
@@ -78,7 +78,16 @@ export class TopicDetails {
     const path = this.field.value;
     this.chooser.hidden = this.field.length < 2 && !path;
     // A response can arrive after the removal, and must not create a chart that nobody frees.
-    this.plot.show(this.isRemoved ? [] : this.samples.points(path), this.now);
+    const values = this.isRemoved ? null : this.samples.plot(path);
+    this.plot.show(values);
+    const unit = values?.unit ? `a number in ${readable(values.unit)}` : "a plain number";
+    const expected = values?.states.length ? "one of these states" : unit;
+    const omitted = values?.omitted && `Not plotted: ${plural(values.omitted, "value")} without ${expected}.`;
+    setText(this.omitted, omitted || "");
+  }
+
+  focus() {
+    (this.plot.element.hidden ? this.pin : this.plot.element.lastChild).focus();
   }
 
   remove() {

@@ -36,6 +36,11 @@ export class TopicSelection {
     return details.refresh();
   }
 
+  /** @param {string} topic */
+  focus(topic) {
+    this.#shown.get(topic)?.focus();
+  }
+
   /** The shown topics and their plotted fields, as the query of a link. The selected topic comes last. */
   query() {
     const shown = [...this.#shown].sort(([a], [b]) => Number(a === this.#selected) - Number(b === this.#selected));

@@ -3,9 +3,8 @@
 
 import { fetchJson, RequestError } from "../api.js";
 import { make, sentence, setText, untrusted } from "../dom.js";
-import { ago, bytes, count, frequency, short } from "../numbers.js";
-import { button, headerCell, link, NUMBER, setRows, tableRow } from "../tables.js";
-import { hiddenMeasurements } from "./measurement.js";
+import { ago, bytes, count, exact, frequency, short } from "../numbers.js";
+import { button, headerCell, link, NUMBER, setRows, skipToPlot, tableRow } from "../tables.js";
 
 const PAGE_ROWS = 100;
 /** At first, the tree opens the branches among this many rows, which is about one screen. */
@@ -20,10 +19,11 @@ const COLUMNS = [
   { name: "Messages", title: SUBTREE, attributes: NUMBER, priority: 3 },
 ].map(column => ({ ...column, cell: () => "" }));
 
-/** `onSelect(topic)` reports a click on a topic that has a value. */
+/** `onSelect(topic)` reports a click on a topic that has a value. `focusPlot(topic)` moves to its plot. */
 export class TopicTree {
-  constructor(onSelect) {
+  constructor(onSelect, focusPlot) {
     this.onSelect = onSelect;
+    this.focusPlot = focusPlot;
     this.highlighted = [];
     this.isUnfolded = false;
     this.wasToggled = false; // by the user
@@ -159,14 +159,14 @@ class Row {
     this.toggle = make("button", attributes, { "aria-expanded": "false", click: () => this.setOpen(!this.children) });
     this.element = Object.assign(tableRow(COLUMNS), { topic });
     this.element.style.setProperty("--depth", depth);
-    this.element.cells[0].append(make("span", this.toggle, name));
+    this.element.cells[0].append(make("span", this.toggle, name), skipToPlot(() => tree.focusPlot(topic)));
   }
 
   update(node) {
     const [, value, age, rate, messages] = this.element.cells;
     this.node = node;
     this.toggle.disabled = this.isFlat || !node.has_children;
-    const measured = node.value && hiddenMeasurements(node.value);
+    const measured = node.value && measurements(node.value);
     const content = measured ? untrusted(measured) : preview(node.value);
     if (!content.isEqualNode(value.firstChild)) value.replaceChildren(content);
     setText(age, ago(node.age_s));
@@ -195,6 +195,15 @@ class Row {
     this.toggle.ariaExpanded = `${children !== null}`;
     this.tree.render();
   }
+}
+
+/** The measured fields of a payload that also has identifiers, counters or times. `null` for any other payload. */
+function measurements({ samples = [] }) {
+  // A batch has several samples of a field, and the last one remains.
+  const measured = new Map(samples.filter(sample => !sample.is_metadata).map(sample => [sample.field, sample]));
+  if (!measured.size || !samples.some(sample => sample.is_metadata)) return null;
+  const describe = ({ field, number, unit, state }) => `${field} ${state ?? exact(number)} ${unit}`.trim();
+  return [...measured.values()].map(describe).join(" · ");
 }
 
 /** The start of a value's payload. */
