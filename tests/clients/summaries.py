@@ -52,12 +52,16 @@ def send(rng: random.Random, topic: str, values: dict[int, float]) -> None:
     """Imports the values as single readings, lists and SenML packs, many of which arrive late and out of order."""
     with tempfile.NamedTemporaryFile("w", suffix=".csv", newline="") as file:
         table = csv.writer(file)
-        table.writerow(["time", "topic", "payload", "payload_base64", "qos", "retain", "properties", "arrived"])
+        table.writerow(
+            ["time", "topic", "payload", "payload_base64", "qos", "retain", "properties", "arrived"]
+        )
         remaining = list(values.items())
         while remaining:
             count = rng.choice([1, 1, 5])
             part, remaining = remaining[:count], remaining[count:]
-            objects = [{"measured_ms": time * 1000, "w": rng.choice([value, str(value)])} for time, value in part]
+            objects = [
+                {"measured_ms": time * 1000, "w": rng.choice([value, str(value)])} for time, value in part
+            ]
             pack = [{"n": "w", "t": time, "v": value} for time, value in part]
             payload = rng.choice([objects[0] if count == 1 else objects, pack])
             last = part[-1][0]
@@ -69,13 +73,17 @@ def send(rng: random.Random, topic: str, values: dict[int, float]) -> None:
 
 def summarize(values: dict[int, float], since: int, until: int, length: str, origin: str) -> Steps:
     """The steps that have values. A grid of seconds lets each value hold until the next one in its step."""
-    seconds = pd.to_datetime(range(since, until), unit="s", utc=True).tz_convert(ZONE)
-    series = pd.Series(list(values.values()), pd.to_datetime(list(values), unit="s", utc=True)).reindex(seconds)
-    steps = series.groupby(pd.Grouper(freq=length, origin=origin))
-    table = steps.agg(["min", "max", "count"])
-    table["mean"] = steps.ffill().groupby(pd.Grouper(freq=length, origin=origin)).mean()
-    rows = table[table["count"] > 0].iterrows()
-    return {int(start.timestamp()): (row["min"], row["mean"], row["max"], row["count"]) for start, row in rows}
+    seconds = pd.to_datetime(list(range(since, until)), unit="s", utc=True).tz_convert(ZONE)
+    series = pd.Series(list(values.values()), pd.to_datetime(list(values), unit="s", utc=True)).reindex(
+        seconds
+    )
+    steps = series.resample(length, origin=origin)
+    means = steps.transform(lambda step: step.ffill()).resample(length, origin=origin).mean()
+    starts = [int(start.timestamp()) for start in means.index.tolist()]
+    figures = zip(
+        steps.min().tolist(), means.tolist(), steps.max().tolist(), steps.count().tolist(), strict=True
+    )
+    return {start: step for start, step in zip(starts, figures, strict=True) if step[3] > 0}
 
 
 def compare(name: str, found: Steps, expected: Steps) -> None:
@@ -103,14 +111,22 @@ def check(seed: int) -> None:
             for row in rows
             if row["count"] != "0"
         }
-        compare(f"seed {seed}, --every {length}", found, summarize(values, since, until, pandas_length, "start_day"))
+        compare(
+            f"seed {seed}, --every {length}",
+            found,
+            summarize(values, since, until, pandas_length, "start_day"),
+        )
 
     step = rng.choice([600, 1200, 3600])
     query = {"topic": topic, "field": "w", "since": since, "until": until, "steps": (until - since) // step}
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{ADDRESS}/api/v1/archive/plot?{urllib.parse.urlencode(query)}", timeout=60) as response:
+    with opener.open(
+        f"http://{ADDRESS}/api/v1/archive/plot?{urllib.parse.urlencode(query)}", timeout=60
+    ) as response:
         points = json.load(response)["points"]
-    found = {it["time_ms"] // 1000 // step * step: (it["min"], it["mean"], it["max"], it["count"]) for it in points}
+    found = {
+        it["time_ms"] // 1000 // step * step: (it["min"], it["mean"], it["max"], it["count"]) for it in points
+    }
     compare(f"seed {seed}, plot", found, summarize(values, since, until, f"{step}s", "start"))
 
 
