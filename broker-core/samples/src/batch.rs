@@ -96,7 +96,9 @@ pub(crate) fn claimed_times(reading: RawReading<'_>, json: &str, visit: &mut dyn
         |list| children(list, |_, element| timed(reading, element).0.into_iter().for_each(&mut *visit));
     if json.starts_with('{') {
         children(json, |key, value| {
-            is_batch_member(reading, key, value).then(|| visit_list(value)).unwrap_or_default()
+            if is_batch_member(reading, key, value) {
+                visit_list(value);
+            }
         });
     } else if is_timed_list(reading, json) && !senml::records(json, &mut |_| {}) {
         visit_list(json);

@@ -116,7 +116,7 @@ pub(crate) fn records(json: &str, visit: &mut dyn FnMut(&SenmlRecord)) -> bool {
 fn labels(element: &str) -> Option<Labels<'_>> {
     let mut labels = element.starts_with('{').then(Labels::new)?;
     children(element, |key, value| {
-        labels.extend((labels.len() <= LABELS_MAX).then(|| (unquote(key), value)))
+        labels.extend((labels.len() <= LABELS_MAX).then(|| (unquote(key), value)));
     });
     (labels.len() <= LABELS_MAX).then_some(labels)
 }

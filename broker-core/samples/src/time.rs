@@ -58,7 +58,7 @@ impl RawReading<'_> {
         with_json(self.payload, |json| {
             let mut rejected = self.claimed_ms(json).filter(|time_ms| !self.accepts(*time_ms));
             batch::claimed_times(self, json, &mut |time_ms| {
-                rejected = rejected.or((!self.accepts(time_ms)).then_some(time_ms))
+                rejected = rejected.or((!self.accepts(time_ms)).then_some(time_ms));
             });
             rejected
         })
@@ -66,8 +66,8 @@ impl RawReading<'_> {
 
     /// The time that a JSON object states, even if that is not accepted.
     pub(crate) fn claimed_ms(self, json: &str) -> Option<i64> {
-        let times = stated_times(json).into_iter().flatten();
-        times.clone().find(|time_ms| self.accepts(*time_ms)).or(times.clone().next())
+        let mut times = stated_times(json).into_iter().flatten();
+        times.clone().find(|time_ms| self.accepts(*time_ms)).or(times.next())
     }
 
     /// The time of a JSON object, or of a SenML pack that is no batch.

@@ -114,7 +114,7 @@ impl FieldWalk<'_> {
     fn array(&mut self, json: &str, unit: &str, arrays: ArrayFields) {
         let (mut len, mut is_labelled) = (0, true);
         children(json, |_, element| {
-            (len, is_labelled) = (len + 1, is_labelled && labelled(element).is_some())
+            (len, is_labelled) = (len + 1, is_labelled && labelled(element).is_some());
         });
         if is_labelled {
             return children(json, |_, element| {
@@ -176,7 +176,7 @@ fn labelled(element: &str) -> Option<(Cow<'_, str>, &str)> {
     children(element.starts_with('{').then_some(element)?, |key, member| match key {
         "\"value\"" => value = Some(member),
         _ if member.starts_with('"') && LABEL_KEYS.contains(&key.trim_matches('"')) => {
-            label = label.or(Some(member))
+            label = label.or(Some(member));
         }
         _ => {}
     });

@@ -125,6 +125,9 @@ fn purges_use_measured_times(store: &mut dyn TestedStore) {
         let measured_ms = row.arrived_ms - if index % 3 == 0 { 24 * HOUR_MS } else { 0 };
         row.payload = format!(r#"{{"measured_ms":{measured_ms},"padding":"{index:400}"}}"#).into();
     }
+    // This batch also has a sample from long before the period.
+    let (batch, arrived_ms) = (400, all[400].arrived_ms);
+    all[batch].payload = format!("[[{},1],[{arrived_ms},2]]", arrived_ms - 1_000 * HOUR_MS).into();
     for part in [&all[..850], &all[850..]] {
         write(store, WriteJob::Insert { rows: part.to_vec(), skips_recorded: false });
     }
@@ -133,7 +136,11 @@ fn purges_use_measured_times(store: &mut dyn TestedStore) {
         Deletion { filter: "#".to_owned(), since_ms, until_ms, requested_ms, arrival_time: Some(false) };
     let excluded =
         RowExclusions::new(&ArchivePolicy { deletions: vec![deletion], ..ArchivePolicy::default() }, &[]);
-    all.retain(|row| row.arrived_ms > requested_ms || !(since_ms..until_ms).contains(&time_ms(row)));
+    all.retain(|row| {
+        row.id == batch as i64
+            || row.arrived_ms > requested_ms
+            || !(since_ms..until_ms).contains(&time_ms(row))
+    });
 
     let count = ReadJob::Count { excluded: excluded.clone(), except: RowExclusions::default() };
     let Ok(StoreReply::Count(count)) = store.run(StoreJob::Read(count)) else {

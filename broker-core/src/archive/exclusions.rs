@@ -35,15 +35,13 @@ impl ExcludedPeriod {
         ExcludedPeriod { arrivals, times: Some(since_ms..until_ms) }
     }
 
-    /// Whether the period has the reading that arrived at `arrived_ms`, and whose measured time is `time_ms`.
-    pub fn contains(&self, arrived_ms: i64, time_ms: impl FnOnce() -> i64) -> bool {
-        self.arrivals.contains(&arrived_ms)
-            && self.times.as_ref().is_none_or(|times| times.contains(&time_ms()))
-    }
-
-    /// Whether the period has `reading`.
+    /// Whether the period has `reading`. A batch cannot be divided, so all of its samples must lie in the period.
     pub fn has(&self, reading: RawReading<'_>) -> bool {
-        self.contains(reading.arrived_ms, || reading.times().time_ms)
+        let has_samples = |period: &Range<i64>| {
+            let times = reading.times();
+            period.contains(&times.first_ms()) && period.contains(&times.time_ms)
+        };
+        self.arrivals.contains(&reading.arrived_ms) && self.times.as_ref().is_none_or(has_samples)
     }
 
     /// Whether the period has a message of which only the arrival and the `payload` are known.

@@ -43,8 +43,7 @@ fn each_form_of_an_export_gives_back_the_exact_payloads() {
         b"\xfb\xff",
         br#"{"time":1.0}"#,
     ];
-    let messages =
-        payloads.iter().enumerate().map(|(at, payload)| qos1(&format!("lab/{at}"), payload.to_vec()));
+    let messages = payloads.iter().enumerate().map(|(at, payload)| qos1(&format!("lab/{at}"), payload));
     let mut sensor = Client::when_available(source.address(1), &v5("sensor"));
     sensor.publish_batches(50, messages).expect("the node accepts all readings");
     // The order of different topics within a millisecond is not preserved.

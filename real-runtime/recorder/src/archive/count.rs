@@ -24,9 +24,7 @@ impl ArchiveReader {
                 let topic = Topic { id, name: &name };
                 let keys = self.read(|tables| tables.keys_of(topic, &period))?;
                 self.scan(topic, keys, &mut |reading| {
-                    let has = |period: &ExcludedPeriod| {
-                        period.contains(reading.key.0, || reading.measured().time_ms)
-                    };
+                    let has = |period: &ExcludedPeriod| period.has(reading.raw());
                     if has(&period) && !exceptions.iter().any(has) {
                         count.topics += u64::from(count.readings == earlier_readings);
                         count.readings += 1;

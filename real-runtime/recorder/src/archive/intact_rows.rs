@@ -106,7 +106,7 @@ impl SuspectFile {
     }
 
     /// Passes the number and the bytes of each block to `visit`, up to the first damaged page.
-    fn read_parts<E>(&self, visit: &mut dyn FnMut(i64, &[u8]) -> Result<(), E>) -> Result<(), E> {
+    fn read_parts<E>(&self, visit: &mut impl FnMut(i64, &[u8]) -> Result<(), E>) -> Result<(), E> {
         let Ok(mut statement) = self.connection.prepare("SELECT id, bytes FROM parts ORDER BY id") else {
             return Ok(());
         };

@@ -170,7 +170,7 @@ fn a_query_reports_a_gap_that_is_filled_while_it_runs() {
         set_gaps(Vec::new());
         true
     };
-    let request = ExportRequest::new(path.clone(), &ExportQuery::default(), UNIX_EPOCH).unwrap();
+    let request = ExportRequest::new(path, &ExportQuery::default(), UNIX_EPOCH).unwrap();
     let warning = export::describe_gap(&gap, &request.layout.zone);
 
     set_gaps(vec![gap]);

@@ -75,9 +75,7 @@ impl FieldCatalog {
     /// The indexes of the fields with numbers or states, each with its role, the most interesting first.
     pub(super) fn ranked(&self) -> Vec<(FieldRole, usize)> {
         let role = |field: &FieldProfile| {
-            let element = |index| {
-                self.indexes.get(&format!("{}.{index}", field.name).trim_start_matches('.').to_owned())
-            };
+            let element = |index| self.indexes.get(format!("{}.{index}", field.name).trim_start_matches('.'));
             let element_count = |index| element(index).map(|it| self.fields[*it].count());
             let lengths = Vec::from_iter((0..).map_while(element_count));
             // The elements of an array that is always short and equally long are different quantities.

@@ -23,6 +23,8 @@ enum ColumnType {
     Time,
     Boolean,
     Integer,
+    /// Integers that a float would round.
+    LongInteger,
     Float,
     Text,
 }
@@ -31,7 +33,13 @@ impl ColumnType {
     fn of(cell: &Cell<'_>) -> Option<Self> {
         Some(match (cell, cell.text()?) {
             (Cell::Json(_), "true" | "false") => ColumnType::Boolean,
-            (Cell::Number(_), digits) if digits.parse::<i64>().is_ok() => ColumnType::Integer,
+            (Cell::Number(_), digits) if let Ok(integer) = digits.parse::<i64>() => {
+                if integer.unsigned_abs() >> f64::MANTISSA_DIGITS == 0 {
+                    ColumnType::Integer
+                } else {
+                    ColumnType::LongInteger
+                }
+            }
             // A larger integer is an identifier, whose last digits matter.
             (Cell::Number(_), digits) if digits.contains(['.', 'e', 'E']) => ColumnType::Float,
             (Cell::Text(_), text) if is_non_finite(text) => ColumnType::Float,
@@ -43,6 +51,8 @@ impl ColumnType {
     fn union(self, other: Self) -> Self {
         match (self, other) {
             _ if self == other => self,
+            (ColumnType::Integer, ColumnType::LongInteger)
+            | (ColumnType::LongInteger, ColumnType::Integer) => ColumnType::LongInteger,
             (ColumnType::Integer, ColumnType::Float) | (ColumnType::Float, ColumnType::Integer) => {
                 ColumnType::Float
             }
@@ -123,7 +133,7 @@ impl<'a> ParquetWriter<'a> {
                     (PhysicalType::INT64, Some(LogicalType::timestamp(true, TimeUnit::MILLIS)))
                 }
                 ColumnType::Boolean => (PhysicalType::BOOLEAN, None),
-                ColumnType::Integer => (PhysicalType::INT64, None),
+                ColumnType::Integer | ColumnType::LongInteger => (PhysicalType::INT64, None),
                 ColumnType::Float => (PhysicalType::DOUBLE, None),
                 ColumnType::Text => (PhysicalType::BYTE_ARRAY, Some(LogicalType::String)),
             };
@@ -179,7 +189,9 @@ impl Table for ParquetWriter<'_> {
         let text = cell.text()?;
         let fits = match column_type {
             ColumnType::Boolean => text.parse().map(|it| buffer.booleans.push(it)).is_ok(),
-            ColumnType::Time | ColumnType::Integer => text.parse().map(|it| buffer.integers.push(it)).is_ok(),
+            ColumnType::Time | ColumnType::Integer | ColumnType::LongInteger => {
+                text.parse().map(|it| buffer.integers.push(it)).is_ok()
+            }
             ColumnType::Float => text.parse().map(|it| buffer.floats.push(it)).is_ok(),
             ColumnType::Text => {
                 buffer.texts.push(text.into());

@@ -51,6 +51,11 @@ struct DeletionReport {
 pub(super) fn delete(admin: &AdminOptions, options: &DeletionOptions) -> Result<(), Failure> {
     let (deletion, mut api) = (deletion(options)?, admin.connect()?);
     let preview: ReadingsDeleted = api.post(PREVIEW, &deletion)?;
+    if !options.arrival_time && (options.since.is_some() || options.until.is_some()) {
+        write_stderr(
+            "note: a message with several readings is deleted only if all of them lie in the period\n",
+        );
+    }
     // The same readings, in the form that the policy has.
     let arrival_time = Some(options.arrival_time);
     let selected = Deletion { requested_ms: preview.requested_ms, arrival_time, ..deletion.clone() };

@@ -72,8 +72,7 @@ impl Store {
         period: &ExcludedPeriod,
     ) -> Result<(), FileError> {
         let range = self.tables().keys_of(topic, period)?;
-        let is_deleted =
-            |reading: &Reading<'_>| period.contains(reading.key.0, || reading.measured().time_ms);
+        let is_deleted = |reading: &Reading<'_>| period.has(reading.raw());
         while self.step_bytes < STEP_BYTES {
             let unsealed = self.tables().take_unsealed(topic, extent, range, STEP_BYTES)?;
             if unsealed.is_empty() {
