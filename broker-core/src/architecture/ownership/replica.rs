@@ -270,7 +270,7 @@ impl ShardReplica {
         // not delivered after the answer to a later SUBSCRIBE.
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
-            leader.flush_unlogged_publishes(&self.group, time, cx.out);
+            leader.flush_unlogged_publishes(&self.group, cx.linked, time, cx.out);
         }
         if is_dirty {
             self.apply_committed(cx);

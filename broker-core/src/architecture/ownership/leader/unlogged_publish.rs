@@ -5,7 +5,7 @@ use super::ShardLeader;
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{Frames, UnloggedPublishItem};
 use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
-use crate::base::ids::Term;
+use crate::base::ids::{NodeId, Term};
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
@@ -92,7 +92,13 @@ impl ShardLeader {
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
-    pub(crate) fn flush_unlogged_publishes(&mut self, group: &RaftGroup, time: WallTime, out: &mut Frames) {
-        self.unlogged.flush(self.shard, self.term, group, time, out);
+    pub(crate) fn flush_unlogged_publishes(
+        &mut self,
+        group: &RaftGroup,
+        linked: &[NodeId],
+        time: WallTime,
+        out: &mut Frames,
+    ) {
+        self.unlogged.flush(self.shard, self.term, (group, linked), time, out);
     }
 }

@@ -312,7 +312,7 @@ impl UnloggedTracker {
         &mut self,
         shard: ShardId,
         term: Term,
-        group: &RaftGroup,
+        (group, linked): (&RaftGroup, &[NodeId]),
         time: WallTime,
         out: &mut Frames,
     ) {
@@ -341,7 +341,7 @@ impl UnloggedTracker {
                 let frame = Frame::DelegateAnswer { shard, term, upto, gateway, numbers };
                 out.push(OutgoingFrame { to, frame });
             }
-            let asked = self.next_to_ask(group).into_iter();
+            let asked = self.next_to_ask(group, linked).into_iter();
             out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::LeaderCheck { shard, term, upto } }));
         }
         while let Some((gateway, UnsentPublishResults { of: answers, provided })) = self.answers.pop_first() {
@@ -430,8 +430,9 @@ impl UnloggedTracker {
     }
 
     /// Selects the nodes to ask for confirmation: the subscriber gateways of unanswered publishes,
-    /// and enough voters for a quorum. Voters with the most recent confirmations are preferred.
-    fn next_to_ask(&mut self, group: &RaftGroup) -> Vec<NodeId> {
+    /// and enough voters for a quorum. The `linked` voters with the most recent confirmations are
+    /// preferred.
+    fn next_to_ask(&mut self, group: &RaftGroup, linked: &[NodeId]) -> Vec<NodeId> {
         let (own, since) = (group.node(), std::mem::replace(&mut self.asked, self.last));
         let asks_all = std::mem::take(&mut self.asks_all);
         let open = self.in_flight.values().flatten().filter(|in_flight| !in_flight.is_answered);
@@ -448,7 +449,7 @@ impl UnloggedTracker {
             |asked: &[NodeId]| group.members().is_majority(|node| node == own || asked.contains(&node));
         if asks_all || !has_majority(&asked) {
             let mut others: Vec<NodeId> = group.members().voting().filter(|node| *node != own).collect();
-            others.sort_by_key(|node| Reverse(self.voted.get(node)));
+            others.sort_by_key(|node| Reverse((linked.contains(node), self.voted.get(node))));
             for other in others {
                 if asks_all || !has_majority(&asked) {
                     asked.push(other);
