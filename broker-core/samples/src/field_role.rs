@@ -66,11 +66,13 @@ impl FieldRole {
 
 /// The words of a name in snake case or camel case, in lower case.
 fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut follows_lower_case) = (String::new(), false);
+    let (mut spaced, mut previous) = (String::new(), ' ');
     for character in name.chars() {
-        spaced.extend((follows_lower_case && character.is_uppercase()).then_some(' '));
+        let is_start = previous.is_lowercase() && character.is_uppercase()
+            || previous.is_numeric() && character.is_alphabetic();
+        spaced.extend(is_start.then_some(' '));
         spaced.push(if character.is_alphanumeric() { character.to_ascii_lowercase() } else { ' ' });
-        follows_lower_case = character.is_lowercase();
+        previous = character;
     }
     spaced.split_whitespace().map(str::to_owned).collect()
 }

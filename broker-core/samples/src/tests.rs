@@ -165,7 +165,10 @@ fn a_name_suggests_the_role_of_its_field() {
     let roles = |names: &[&str]| Vec::from_iter(names.iter().map(|name| FieldRole::of(name)));
     assert_eq!(roles(&["", "measured_celsius", "ENERGY.Power", "t"]), [FieldRole::Measurement; 4]);
     assert_eq!(roles(&["battery", "Wifi.Signal", "battery_low"]), [FieldRole::Health; 3]);
-    assert_eq!(roles(&["meta.bootId", "measured_ms", "seq", "last_seen"]), [FieldRole::Metadata; 4]);
+    assert_eq!(
+        roles(&["meta.bootId", "measured_ms", "seq", "last_seen", "esp8266id"]),
+        [FieldRole::Metadata; 5]
+    );
 }
 
 fn json_values() -> impl Strategy<Value = Json> {

@@ -156,7 +156,7 @@ impl ArchivePolicy {
         serde_json::from_slice(bytes.strip_prefix(&[JSON_SETTING])?).ok()
     }
 
-    /// The periods in which no filter has recorded `topic`, as far as the policy remembers, sorted by time.
+    /// The periods in which no filter or import has covered `topic`, as far as the policy remembers, sorted by time.
     pub fn unarchived(&self, topic: &TopicName) -> Vec<ArrivalPeriod> {
         let mut unarchived = vec![ArrivalPeriod { from_ms: 0, to_ms: LATEST_MS }];
         let matches = |filter: &str| TopicFilter::parse(&filter.into()).is_ok_and(|it| it.matches(topic));
@@ -167,6 +167,14 @@ impl ArchivePolicy {
             absent.extend(first.map(|it| ArrivalPeriod { from_ms: 0, to_ms: it.added_ms }));
             absent.extend(rule.removed_ms.map(|from_ms| ArrivalPeriod { from_ms, to_ms: LATEST_MS }));
             let common = |one: ArrivalPeriod| absent.iter().filter_map(move |other| one.intersection(*other));
+            unarchived = unarchived.into_iter().flat_map(common).collect();
+        }
+        // The policy does not know the topics of an import. A pause among imported readings is a silence.
+        for ArchiveImport { period, .. } in &self.imports {
+            let outside = [(0, period.from_ms - 1), (period.to_ms + 1, LATEST_MS)];
+            let outside = outside.map(|(from_ms, to_ms)| ArrivalPeriod { from_ms, to_ms });
+            let common =
+                |one: ArrivalPeriod| outside.into_iter().filter_map(move |other| one.intersection(other));
             unarchived = unarchived.into_iter().flat_map(common).collect();
         }
         unarchived

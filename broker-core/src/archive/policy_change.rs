@@ -128,7 +128,7 @@ impl ArchivePolicy {
 
 #[cfg(test)]
 mod tests {
-    use super::{ArchiveFilter, ArchivePolicy};
+    use super::{ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod};
     use crate::archive::row::LATEST_MS;
     use crate::topic::TopicName;
 
@@ -145,12 +145,13 @@ mod tests {
         policy.add_filter(&filter("+/door", 25), 25).unwrap();
         policy.add_filter(&filter("lab/#", 30), 30).unwrap();
         policy.remove_filter("lab/#", (39, 39), true).unwrap();
+        policy.add_import(ArchiveImport { id: 1, period: ArrivalPeriod { from_ms: 3, to_ms: 5 } });
         let unarchived = |topic: &str| {
             let periods = policy.unarchived(&TopicName::of_parsed(topic.into()));
             Vec::from_iter(periods.iter().map(|it| (it.from_ms, it.to_ms)))
         };
-        assert_eq!(unarchived("lab/air"), [(0, 10), (20, 30), (40, LATEST_MS)]);
-        assert_eq!(unarchived("lab/door"), [(0, 10), (20, 25)]);
-        assert_eq!(unarchived("hall/door"), [(0, 25)]);
+        assert_eq!(unarchived("lab/air"), [(0, 2), (6, 10), (20, 30), (40, LATEST_MS)]);
+        assert_eq!(unarchived("lab/door"), [(0, 2), (6, 10), (20, 25)]);
+        assert_eq!(unarchived("hall/door"), [(0, 2), (6, 25)]);
     }
 }

@@ -227,7 +227,7 @@ pub struct Plot {
     pub points: Vec<PlotPoint>,
     /// The gaps in the range.
     pub gaps: Vec<ArchiveGap>,
-    /// The parts of the range in which no filter recorded the topic. They can have imported readings.
+    /// The parts of the range in which no filter recorded the topic, except those of the latest imports.
     pub unarchived: Vec<ArrivalPeriod>,
     /// Why readings can be missing outside the gaps, or are not plotted.
     pub warnings: Vec<String>,

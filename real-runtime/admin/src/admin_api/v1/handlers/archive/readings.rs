@@ -76,9 +76,7 @@ pub(in crate::admin_api::v1) async fn plot(
     let range = ArrivalPeriod { from_ms: plot.since_ms, to_ms: plot.until_ms.min(now_ms()) };
     let unarchived = policy(call.node()).unwrap_or_default().unarchived(&topic);
     let held = ArrivalPeriod { from_ms: plot.first_state_ms, to_ms: plot.since_ms };
-    // Readings from before the archive's start were imported, and the import has their changes too.
-    plot.first_state
-        .take_if(|_| unarchived.iter().any(|it| it.from_ms > 0 && it.intersection(held).is_some()));
+    plot.first_state.take_if(|_| unarchived.iter().any(|it| it.intersection(held).is_some()));
     plot.unarchived = unarchived.into_iter().filter_map(|period| period.intersection(range)).collect();
     Ok(Json(plot))
 }
