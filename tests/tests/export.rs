@@ -57,7 +57,7 @@ fn standard_output_must_not_be_the_database() {
 #[test]
 fn the_extension_selects_the_format_unless_an_option_does() {
     let dir = with_database(1);
-    for name in ["x.xlsx", "x.parquet", "x.csv.gz", "x.TSV"] {
+    for name in ["x.xlsx", "x.feather", "x.csv.gz", "x.TSV"] {
         dir.run(&format!("export r.db -o {name}")).assert_error(2, "ends in .csv");
         assert!(!dir.path(name).exists());
     }

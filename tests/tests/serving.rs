@@ -303,7 +303,7 @@ fn sighup_reloads_log_levels() {
     Client::connect(address, v3("again"));
     broker.expect_log("client=\"again\"");
     let finished = broker.stop();
-    assert!(!finished.stderr.contains("connected conn=1"), "{finished:?}");
+    assert!(!finished.stderr.contains("client connected conn=1"), "{finished:?}");
 }
 
 #[test]

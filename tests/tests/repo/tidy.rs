@@ -62,7 +62,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-version",
         ],
     ),
-    ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "sim"]),
+    ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "quorate-samples", "sim"]),
     ("chaos-scenarios/fault-proxy", &["broker-core", "quorate-common", "sans-io-sim", "sim"]),
     (
         "chaos-scenarios",

@@ -7,7 +7,7 @@ mod tests;
 
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::is_judged;
-use crate::checkers::messages::{have_equal_properties, without_timestamp};
+use crate::checkers::messages::{have_equal_properties, without_measured_time, without_timestamp};
 use crate::model::bridges::{BridgeHistory, Connection};
 use crate::model::{Delivery, Model, Publication, RetainedWrite, SubscribedFilter};
 use broker_core::TopicName;
@@ -134,7 +134,10 @@ fn alteration(
     };
     let has_properties = model.conns[&delivery.conn].is_v5() && (bridges.is_v5 || !is_remote);
     let keeps_properties = || match model.scenario.annotates_messages() {
-        true => have_equal_properties(&without_timestamp(original), &without_timestamp(copy)),
+        true => have_equal_properties(
+            &without_timestamp(original),
+            &without_timestamp(&without_measured_time(model, message, delivery)),
+        ),
         false => have_equal_properties(original, copy),
     };
     let keeps_expiry = match (original.expiry_s, copy.expiry_s) {

@@ -8,7 +8,8 @@ use crate::model::{Conn, Delivery, Model, Publication, RecordIndex, SessionLifet
 use broker_core::ids::ConnId;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use broker_core::time::{Duration, Instant};
-use sim::history::{MessageId, QoS};
+use quorate_samples::time::MEASURED_PROPERTY;
+use sim::history::{MessageId, Publish, QoS};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -112,6 +113,28 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
         let what = format!("{} on '{}' was delivered with {problem}", message.tag, message.topic);
         Some(Violation::at(model, delivery.index, what).about(message.tag).after([sent, accepted]))
     })
+}
+
+/// The publish of `delivery` without the time at which the other site has seen `message`, if that time is possible.
+pub(in crate::checkers) fn without_measured_time(
+    model: &Model<'_>,
+    message: &Publication<'_>,
+    delivery: &Delivery<'_>,
+) -> Publish {
+    let possible = possible_times(model, message, model.at(delivery.index));
+    // A step of the sender's clock changes the age of the messages that wait for the bridge.
+    let has_step =
+        model.faults.windows.iter().any(|window| matches!(window.kind, FaultKind::WallJump { .. }));
+    let is_possible = |time| has_step || possible.iter().any(|range| range.contains(&time));
+    let mut publish = delivery.publish.clone();
+    let properties = &mut publish.user_properties;
+    let measured = properties
+        .iter()
+        .position(|(name, value)| name == MEASURED_PROPERTY && value.parse().is_ok_and(is_possible));
+    if let Some(index) = measured {
+        properties.remove(index);
+    }
+    publish
 }
 
 fn arrival_times<'a>(delivery: &Delivery<'a>) -> Vec<&'a str> {

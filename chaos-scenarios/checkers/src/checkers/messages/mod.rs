@@ -12,7 +12,7 @@ mod integrity;
 mod observed_writes;
 mod stability;
 
-pub(super) use annotations::{ARRIVAL_TIME, QOS0_QUEUED, RECORDING_COMPLETE};
+pub(super) use annotations::{ARRIVAL_TIME, QOS0_QUEUED, RECORDING_COMPLETE, without_measured_time};
 pub use context::add_context;
 pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
