@@ -121,10 +121,13 @@ pub(crate) fn scan_file(
         let selection = MessageSelection::find(&reader, request, &|_| true)?;
         let topics =
             Vec::from_iter(selection.topics.iter().map(|topic| bytestring::ByteString::from(&*topic.name)));
-        selection.scan_unordered(&reader, &mut |message| {
+        let mut visit_message = |message: &scan::Message<'_>| {
             visit(Row { id: 0, ..message.reading.to_row(&topics[message.topic_index]) })
                 .map_err(ExportError::Consumer)
-        })?;
+        };
+        for index in 0..topics.len() {
+            selection.scan_topics(&reader, index..index + 1, &mut visit_message)?;
+        }
         let gaps = warnings::gaps(&reader, range, &[], &jiff::tz::TimeZone::UTC)?;
         Ok(gaps.into_iter().chain(reader.missing_log()?).collect())
     };

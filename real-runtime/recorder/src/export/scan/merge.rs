@@ -14,8 +14,6 @@ use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 use std::ops::Range;
 
-/// The memory for one run of each topic.
-const BUFFER_BYTES: usize = 48 << 20;
 /// The smallest run, however many topics there are.
 const RUN_BYTES_MIN: usize = 1 << 10;
 /// The runs that a topic keeps in memory, such as one of its backlog and one of its current readings.
@@ -97,7 +95,8 @@ impl<'a> Merge<'a> {
             Merge { selection, reader, run_bytes, heads, cursors, free_cursors, loaded, missing: 0 };
         for index in indexes {
             let (topic, mut staged) = (&selection.topics[index], Readings::default());
-            merge.missing += topic.count.unwrap_or(0) as i64;
+            let staged_count = topic.staged.iter().filter(|it| selection.range.contains(it.key.0)).count();
+            merge.missing += topic.count.map_or(0, |count| count as i64 - staged_count as i64);
             merge.add_unread(index as u32, selection.keys(topic));
             topic.staged.iter().for_each(|reading| staged.push(reading));
             let run = SortedRun::new(staged, index as u32, selection.range, selection.order);
@@ -105,7 +104,8 @@ impl<'a> Merge<'a> {
                 merge.add(first, Cursor::Loaded(None, Box::new(run)));
             }
         }
-        merge.run_bytes = (BUFFER_BYTES / merge.cursors.len().max(1)).clamp(RUN_BYTES_MIN, BATCH_BYTES);
+        merge.run_bytes =
+            (selection.buffer_bytes() / merge.cursors.len().max(1)).clamp(RUN_BYTES_MIN, BATCH_BYTES);
         merge
     }
 

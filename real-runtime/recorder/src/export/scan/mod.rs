@@ -12,7 +12,7 @@ mod run;
 use super::error::ExportError;
 use super::reader::DbReader;
 use super::time::TimeRange;
-use crate::archive::batch::{BATCH_BYTES, Batch};
+use crate::archive::batch::Batch;
 use crate::archive::readings::{KeyRange, Reading, Readings};
 use broker_core::{TopicFilter, TopicName};
 use quorate_samples::time::{DELAY_MS_MAX, LEAD_MS_MAX};
@@ -61,7 +61,7 @@ pub(super) struct SelectedTopic {
     delay_ms: Option<i64>,
     /// The readings that the writer has not indexed yet. Their size is bounded.
     staged: Readings,
-    /// The number of the other readings in the range, if they were counted at the start.
+    /// The number of the readings that arrived in the range, if they were counted at the start.
     count: Option<u64>,
 }
 
@@ -121,31 +121,48 @@ impl MessageSelection {
             false => recorder::start(reader, &mut select).map(|(topics, last_id)| (topics, Some(last_id)))?,
         };
         let mut selection = MessageSelection { topics, unmatched, unused_exceptions, range, order, last_id };
-        for index in 0..selection.topics.len() {
-            if selection.topics[index].delay_ms.is_none() {
-                selection.survey(reader, index)?;
-            }
-        }
+        selection.survey(reader)?;
         Ok(selection)
     }
 
-    /// Reads a topic once, to find the delay that its file does not record.
-    fn survey(&mut self, reader: &DbReader, index: usize) -> Result<(), ExportError> {
-        let (topic, mut delay_ms, mut count) = (&self.topics[index], 0, 0);
-        let mut rest = self.keys(topic);
-        while let Some(keys) = rest {
-            let batch = self.read(reader, topic, keys, BATCH_BYTES)?;
-            for reading in batch.readings.iter() {
-                let reading_delay_ms = if self.order == ScanOrder::Arrival { 0 } else { reading.delay_ms() };
-                if reading.key.0.saturating_sub(reading_delay_ms) < self.range.until_ms {
-                    delay_ms = delay_ms.max(reading_delay_ms);
-                }
-                count += u64::from(self.range.contains(reading.key.0));
-            }
-            rest = batch.rest;
+    /// Reads the topics once whose delay the file does not record, and counts their readings.
+    fn survey(&mut self, reader: &DbReader) -> Result<(), ExportError> {
+        let (range, order) = (self.range, std::mem::replace(&mut self.order, ScanOrder::Arrival));
+        if order != ScanOrder::Arrival {
+            self.range.since_ms = range.since_ms.saturating_sub(LEAD_MS_MAX);
+            self.range.until_ms = range.until_ms.saturating_add(DELAY_MS_MAX);
         }
-        (self.topics[index].delay_ms, self.topics[index].count) = (Some(delay_ms), Some(count));
+        let mut figures = vec![(0, 0); self.topics.len()];
+        for indexes in self.groups().filter(|indexes| self.topics[indexes.start].delay_ms.is_none()) {
+            self.scan_topics(reader, indexes, &mut |&Message { topic_index, reading, .. }| {
+                let (delay_ms, count) = &mut figures[topic_index];
+                let own_delay_ms = if order == ScanOrder::Arrival { 0 } else { reading.delay_ms() };
+                if reading.key.0.saturating_sub(own_delay_ms) < range.until_ms {
+                    *delay_ms = own_delay_ms.max(*delay_ms);
+                }
+                *count += u64::from(range.contains(reading.key.0));
+                Ok(())
+            })?;
+        }
+        (self.range, self.order) = (range, order);
+        for (topic, (delay_ms, count)) in
+            self.topics.iter_mut().zip(figures).filter(|(it, _)| it.delay_ms.is_none())
+        {
+            (topic.delay_ms, topic.count) = (Some(delay_ms), Some(count));
+        }
         Ok(())
+    }
+
+    /// The topics that share their pages: all of a recorder's database, but only one of an archive.
+    fn groups(&self) -> impl Iterator<Item = Range<usize>> {
+        let len = if self.last_id.is_some() { self.topics.len().max(1) } else { 1 };
+        (0..self.topics.len()).step_by(len).map(move |start| start..start + len)
+    }
+
+    /// The memory for one run of each topic. A recorder's pages must stay in SQLite's cache until all topics have
+    /// been read from them.
+    fn buffer_bytes(&self) -> usize {
+        if self.last_id.is_some() { 1 << 20 } else { 48 << 20 }
     }
 
     fn delay_ms(&self, topic: &SelectedTopic) -> i64 {
@@ -184,14 +201,13 @@ impl MessageSelection {
         self.scan_topics(reader, 0..self.topics.len(), visit)
     }
 
-    /// Like [`MessageSelection::scan`], topic by topic, which is quicker.
+    /// Like [`MessageSelection::scan`], in the order that is quickest to read.
     pub(super) fn scan_unordered(
         &self,
         reader: &DbReader,
         visit: &mut Visitor<'_>,
     ) -> Result<(), ExportError> {
-        (0..self.topics.len())
-            .try_for_each(|index| self.scan_topics(reader, index..index + 1, visit).map(drop))
+        self.groups().try_for_each(|indexes| self.scan_topics(reader, indexes, visit).map(drop))
     }
 
     /// Like [`MessageSelection::scan`], for the topics with these indexes.
