@@ -1,4 +1,4 @@
-"""Compares `quorate export --every` and the plot with pandas, on random readings across a change of summer time.
+"""Compares `export --every` and the plot with pandas, on random readings across a change of summer time.
 
 Usage: summaries.py QUORATE CONFIG HTTP_ADDRESS SEEDS. The node must archive `lab/#`.
 """
@@ -49,7 +49,7 @@ def measure(rng: random.Random, since: int, until: int) -> dict[int, float]:
 
 
 def send(rng: random.Random, topic: str, values: dict[int, float]) -> None:
-    """Imports the values as single readings, lists and SenML packs, many of which arrive late and out of order."""
+    """Imports the values as single readings, lists and SenML packs. Many arrive late and out of order."""
     with tempfile.NamedTemporaryFile("w", suffix=".csv", newline="") as file:
         table = csv.writer(file)
         table.writerow(

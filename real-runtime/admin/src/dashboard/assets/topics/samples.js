@@ -73,6 +73,7 @@ export class Samples {
     const until_ms = points[points.length - 1].time_ms + Math.max(age_ms, 0);
     return {
       ...scale,
+      first_state_ms: 0,
       points,
       since_ms: Math.min(points[0].time_ms, until_ms - SPAN_MIN_MS),
       until_ms,
