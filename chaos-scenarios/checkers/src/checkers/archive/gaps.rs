@@ -114,9 +114,12 @@ fn precedes_old_holder(model: &Model<'_>, clocks: &WallClocks, gap: &ArchiveGap)
     model.archive.commands.iter().filter(|it| matches!(it.command, ArchiveCommand::AddFilter { .. })).any(
         |it| {
             let (from, until) = (model.at(it.submitted), model.at(it.submitted) + HEALTH_SAMPLE_PERIOD);
-            upgraded_at.is_none_or(|at| at > from)
-                && clocks.earliest_ms(from, until) <= gap.from_ms
-                && gap.to_ms <= clocks.latest_ms(until)
+            let (first_ms, last_ms) = (clocks.earliest_ms(from, until), clocks.latest_ms(until));
+            // Each comparison between different clocks widens a gap.
+            let may_be_widened = clocks.spread_ms() > 0 && gap.reason == GapReason::NotSubscribed;
+            let is_at_start = first_ms <= gap.from_ms && gap.to_ms <= last_ms
+                || may_be_widened && gap.from_ms <= last_ms && first_ms <= gap.to_ms;
+            is_at_start && upgraded_at.is_none_or(|at| at > from)
         },
     )
 }
