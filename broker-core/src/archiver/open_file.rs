@@ -202,6 +202,14 @@ impl OpenFile {
         gaps
     }
 
+    /// Like [`OpenFile::reconcile`], for a member whose clock is ahead by `skew_ms`. This copy may have inherited gaps
+    /// since the member reported `theirs`.
+    pub(super) fn reconcile_with_member(&mut self, theirs: &[ArchiveGap], skew_ms: i64) {
+        let theirs = self.with_inherited(theirs);
+        self.state.gaps.iter_mut().for_each(|gap| gap.widen(-skew_ms));
+        self.reconcile(&theirs);
+    }
+
     /// Records that this copy has fetched all rows of a copy with the gaps `theirs`.
     pub(super) fn reconcile(&mut self, theirs: &[ArchiveGap]) {
         self.state.gaps = gaps::intersect(&self.state.gaps, theirs, self.policy.started_ms.unwrap_or(0));

@@ -2,7 +2,6 @@
 
 use super::comparison::{Compared, Comparison};
 use super::context::ArchiveContext;
-use super::open_file::OpenFile;
 use super::turn::interval;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
@@ -68,7 +67,7 @@ impl Repair {
         else {
             return Poll::Ready(());
         };
-        self.deferred.drain(..).for_each(|(theirs, skew_ms)| reconcile(file, &theirs, skew_ms));
+        self.deferred.drain(..).for_each(|(theirs, skew_ms)| file.reconcile_with_member(&theirs, skew_ms));
         if file.has_open_gap()
             && file.policy.holders.iter().all(|it| *it == own.0 || self.compared.contains(&NodeId(*it)))
         {
@@ -166,16 +165,11 @@ impl Repair {
             if theirs.iter().any(ArchiveGap::is_unresolved) {
                 self.deferred.push((theirs, skew_ms));
             } else {
-                reconcile(file, &theirs, skew_ms);
+                file.reconcile_with_member(&theirs, skew_ms);
             }
             self.compared.extend(has_passed_barrier.then_some(member));
         } else if file.state.gaps.iter().any(|gap| gap.is_reported() && !gap.is_covered_by(&theirs)) {
             self.better.insert(member);
         }
     }
-}
-
-fn reconcile(file: &mut OpenFile, theirs: &[ArchiveGap], skew_ms: i64) {
-    file.state.gaps.iter_mut().for_each(|gap| gap.widen(-skew_ms));
-    file.reconcile(theirs);
 }

@@ -158,7 +158,8 @@ fn a_repeated_import_closes_its_own_gap_but_not_that_of_another_one() {
 fn an_inherited_gap_survives_a_comparison_with_a_copy_that_lacks_it() {
     let mut file = new_file();
     let gap = ArchiveGap { from_ms: 10, to_ms: 20, reason: GapReason::Restored, is_final: true };
+    let theirs = new_file().state.gaps;
     file.inherit_gaps(&[gap]);
-    file.reconcile(&file.with_inherited(&new_file().state.gaps));
+    file.reconcile_with_member(&theirs, 0);
     assert!(file.state.gaps.contains(&gap));
 }

@@ -106,7 +106,10 @@ fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
     nodes.process(1).expect_log("the archive has reached its disk budget");
 
     let mut logger = Client::connect(nodes.address(3), v5("logger").durable());
-    let mut next = || String::from_utf8_lossy(&logger.take_message().payload).trim().parse::<u32>().unwrap();
+    let mut next = || {
+        let payload = logger.take_message().payload;
+        String::from_utf8_lossy(&payload).split(' ').next().unwrap().parse::<u32>().unwrap()
+    };
     let mut received = Vec::from_iter((0..5_000).map(|_| next()));
     received.sort_unstable();
     assert_eq!(received, Vec::from_iter(0..5_000));

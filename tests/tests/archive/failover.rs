@@ -9,13 +9,16 @@ use tests::dial;
 #[test]
 fn an_export_that_meets_damage_near_its_end_is_whole() {
     let mut nodes = start(3, "");
-    publish(&nodes, 1, 0..20_000, 100);
+    publish(&nodes, 1, 0..19_990, 100);
+    // A query seals the waiting rows. The last ones are too few for that, so their text stays in the file.
+    assert_eq!(exported(&nodes, 2).len(), 19_990);
+    publish(&nodes, 1, 19_990..20_000, 100);
     await_copies(&nodes, 1, 3, 20_000);
     let file = file_of(&nodes, 2);
     nodes.stop(2);
     let mut bytes = fs::read(&file).unwrap();
     // Free pages can have old copies of the reading.
-    while let Some(reading) = bytes.windows(8).position(|window| window == b"19990   ") {
+    while let Some(reading) = bytes.windows(6).position(|window| window == b"19990 ") {
         bytes[reading] = b'9';
     }
     fs::write(&file, bytes).unwrap();

@@ -1,5 +1,6 @@
 //! The order in which backups, queues and the archive give way on one small disk.
 
+use broker_core::internal::base::rng::Rng;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -47,8 +48,7 @@ impl SmallDiskNode {
     /// Publishes the `numbers` until one is refused, and returns the count of the accepted ones.
     fn publish(&self, topic: &str, numbers: Range<usize>) -> usize {
         let mut sensor = Client::connect(self.address, v5("sensor"));
-        let padding = " ".repeat(READING_BYTES - 16);
-        numbers.take_while(|number| sensor.offer(qos1(topic, format!("{number}{padding}")))).count()
+        numbers.take_while(|number| sensor.offer(qos1(topic, incompressible(*number)))).count()
     }
 
     /// The status of the copy, once it has at least this many `readings`.
@@ -67,6 +67,12 @@ impl SmallDiskNode {
             assert_eq!(self.status_with(first + 100)["gaps"], json!([]), "from {first}");
         }
     }
+}
+
+/// A payload that takes its full size in a block.
+fn incompressible(seed: usize) -> Vec<u8> {
+    let mut rng = Rng::from_seed(seed as u64);
+    (0..READING_BYTES / 8).flat_map(|_| rng.next_u64().to_le_bytes()).collect()
 }
 
 fn command(disk: &SmallDisk, dir: &Workdir, line: &str) -> Command {

@@ -96,7 +96,8 @@ fn risk(copies: &ArchiveCopies, node: NodeId) -> Option<String> {
     );
     let is_safe = match copies.get(&node) {
         _ if others.iter().any(|(_, copy)| copy.problem.is_none()) => true,
-        Some(own) => own.as_ref().is_none_or(|own| own.readings == 0),
+        // The count of readings in a status can be out of date, so an empty copy is protected too.
+        Some(own) => own.is_none(),
         None => others.is_empty(),
     };
     let problems =
@@ -112,7 +113,7 @@ mod tests {
     #[test]
     fn a_member_is_kept_unless_another_copy_is_complete() {
         let copy = |problem: Option<&str>| {
-            Some(CopyStatus { problem: problem.map(str::to_owned), readings: 5, ..CopyStatus::default() })
+            Some(CopyStatus { problem: problem.map(str::to_owned), ..CopyStatus::default() })
         };
         let removing_1 = |copies: &[(u32, Option<CopyStatus>)]| {
             risk(&copies.iter().map(|(node, copy)| (NodeId(*node), copy.clone())).collect(), NodeId(1))
