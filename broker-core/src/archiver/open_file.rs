@@ -3,6 +3,7 @@
 //! Its state is ahead of the store by the jobs in flight. That is safe, because the store runs them in order, and
 //! a failed job ends this value.
 
+use super::queue_rules;
 use crate::archive::budget::{ArchiveBudget, BudgetRule, FileUsage};
 use crate::archive::copy_state::{CopyCoverage, CopyState};
 use crate::archive::exclusions::{self, RowExclusions};
@@ -80,6 +81,7 @@ impl OpenFile {
             }
         }
         self.is_dirty |= self.state != before;
+        queue_rules::count_filter_starts(self);
     }
 
     /// Stops or resumes the copy. A stopped copy's queue takes no new readings, so that period is a gap. The readings

@@ -52,25 +52,35 @@ pub(super) fn on_subscribed(file: &mut OpenFile, session: SessionId, filters: &[
     file.is_dirty = true;
 }
 
-/// Opens a gap for each filter that took effect before the session had subscribed to it, even if it is removed by
-/// now. The session has the subscriptions of the file's policy.
-pub(super) fn check_filter_starts(file: &mut OpenFile, now_ms: i64) {
-    let (policy, mut known_starts) = (file.policy.clone(), file.state.queue.filter_starts);
-    for name in file.state.queue.starting.clone() {
-        if let Some(filter) = policy.filters.iter().find(|it| it.filter == name) {
-            let Some(since_ms) = filter.since_ms else { continue };
-            known_starts += 1;
-            if let Some(at_ms) = file.state.queue.subscriptions.of(filter).filter(|it| *it > since_ms) {
+/// Counts the starts of subscribed filters, and opens a gap for each that preceded the subscription. This follows each
+/// change of the policy, because the next one may remove the filter.
+pub(super) fn count_filter_starts(file: &mut OpenFile) {
+    for filter in &file.policy.clone().filters {
+        let queue = &mut file.state.queue;
+        if let Some((since_ms, at_ms)) = filter.since_ms.zip(queue.subscriptions.of(filter))
+            && queue.starting.remove(&filter.filter)
+        {
+            queue.filter_starts += 1;
+            file.is_dirty = true;
+            if at_ms > since_ms {
                 file.add_gap(since_ms + 1, at_ms, GapReason::NotSubscribed);
             }
         }
-        file.is_dirty |= file.state.queue.starting.remove(&name);
     }
+}
+
+/// Opens a gap for each filter that took effect before the session had subscribed to it, even if it is removed by
+/// now. The session has the subscriptions of the file's policy.
+pub(super) fn check_filter_starts(file: &mut OpenFile, now_ms: i64) {
+    count_filter_starts(file);
+    let (policy, queue) = (file.policy.clone(), &mut file.state.queue);
+    let is_removed = |name: &String| policy.filters.iter().all(|it| it.filter != *name);
+    let removed = queue.starting.extract_if(.., is_removed).count();
+    let known_starts = std::mem::replace(&mut queue.filter_starts, policy.filter_starts);
+    file.is_dirty |= removed > 0 || known_starts != policy.filter_starts;
     if policy.filter_starts > known_starts {
         file.add_unsynced_gap(now_ms, GapReason::NotSubscribed);
     }
-    file.is_dirty |=
-        std::mem::replace(&mut file.state.queue.filter_starts, policy.filter_starts) != policy.filter_starts;
 }
 
 /// Returns the rows that must be stored with the file's new state. Beyond the budget, a gap replaces them.

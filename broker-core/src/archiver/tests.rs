@@ -1,7 +1,7 @@
 //! Tests of the rules of an open file. The simulator tests the tasks.
 
 use super::open_file::OpenFile;
-use super::queue_rules::{on_attached, on_deliveries, on_subscribed};
+use super::queue_rules::{check_filter_starts, on_attached, on_deliveries, on_subscribed};
 use crate::archive::budget::{BudgetRule, DiskSample};
 use crate::archive::copy_state::CopyState;
 use crate::archive::gaps::{ArchiveGap, GapReason};
@@ -162,4 +162,19 @@ fn an_inherited_gap_survives_a_comparison_with_a_copy_that_lacks_it() {
     file.inherit_gaps(&[gap]);
     file.reconcile_with_member(&theirs, 0);
     assert!(file.state.gaps.contains(&gap));
+}
+
+#[test]
+fn a_filter_that_starts_and_is_removed_between_two_checks_leaves_no_gap() {
+    let (mut file, mut policy) = (new_file(), policy());
+    policy.filters.push(ArchiveFilter { filter: "hall/#".to_owned(), ..ArchiveFilter::default() });
+    file.set_policy(&Rc::new(policy.clone()));
+    on_subscribed(&mut file, SessionId(1), &policy.filters, START_MS + 10);
+    (policy.filters[1].since_ms, policy.filter_starts) = (Some(START_MS + 10), 1);
+    file.set_policy(&Rc::new(policy.clone()));
+    policy.filters.pop();
+    file.set_policy(&Rc::new(policy.clone()));
+    on_subscribed(&mut file, SessionId(1), &policy.filters, START_MS + 20);
+    check_filter_starts(&mut file, START_MS + 20);
+    assert!(!file.state.gaps.iter().any(ArchiveGap::is_reported), "{:?}", file.state.gaps);
 }

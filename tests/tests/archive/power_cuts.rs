@@ -34,8 +34,9 @@ fn no_reading_is_lost_during_a_migration_or_sealing() {
     nodes.kill_all().unwrap();
     replace_with_schema_1(&files_in(&nodes[0].data_dir().join("archive"), "db")[0]);
     // A pass begins soon after each start. A cut follows once it has sealed further rows of the old file.
+    // The later half of the cuts waits for the end of the migration.
     let (mut total, mut cuts_during_migration) = (OLD_READINGS, 0);
-    for _ in 0..CUTS {
+    for cut in 0..CUTS {
         start(&mut nodes);
         let sealed = |nodes: &Cluster| {
             let status: Value = serde_json::from_str(&run(nodes, "archive --json").stdout).unwrap();
@@ -43,7 +44,8 @@ fn no_reading_is_lost_during_a_migration_or_sealing() {
         };
         let before = poll_within(TIMEOUT, || sealed(&nodes), Option::is_some);
         let is_migrated = |sealed: Option<u64>| sealed >= Some(OLD_READINGS.into());
-        let after = poll_within(TIMEOUT, || sealed(&nodes), |now| *now > before || is_migrated(*now));
+        let is_due = |now: &Option<u64>| cut < CUTS / 2 && *now > before || is_migrated(*now);
+        let after = poll_within(TIMEOUT, || sealed(&nodes), is_due);
         cuts_during_migration += u32::from(!is_migrated(after));
         let count = if is_migrated(after) { NEW_READINGS } else { 2 } + rng.between(0, 20) as u32;
         let messages =
