@@ -3,7 +3,6 @@
 //! Its state is ahead of the store by the jobs in flight. That is safe, because the store runs them in order, and
 //! a failed job ends this value.
 
-use super::queue_rules;
 use crate::archive::budget::{ArchiveBudget, BudgetRule, FileUsage};
 use crate::archive::copy_state::{CopyCoverage, CopyState};
 use crate::archive::exclusions::{self, RowExclusions};
@@ -81,7 +80,24 @@ impl OpenFile {
             }
         }
         self.is_dirty |= self.state != before;
-        queue_rules::count_filter_starts(self);
+        self.count_filter_starts();
+    }
+
+    /// Counts the starts of subscribed filters, and opens a gap for each that preceded the subscription. This follows
+    /// each change of the policy, because the next one may remove the filter.
+    pub(super) fn count_filter_starts(&mut self) {
+        for filter in &self.policy.clone().filters {
+            let queue = &mut self.state.queue;
+            if let Some((since_ms, at_ms)) = filter.since_ms.zip(queue.subscriptions.of(filter))
+                && queue.starting.remove(&filter.filter)
+            {
+                queue.filter_starts += 1;
+                self.is_dirty = true;
+                if at_ms > since_ms {
+                    self.add_gap(since_ms + 1, at_ms, GapReason::NotSubscribed);
+                }
+            }
+        }
     }
 
     /// Stops or resumes the copy. A stopped copy's queue takes no new readings, so that period is a gap. The readings

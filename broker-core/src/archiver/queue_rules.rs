@@ -52,27 +52,10 @@ pub(super) fn on_subscribed(file: &mut OpenFile, session: SessionId, filters: &[
     file.is_dirty = true;
 }
 
-/// Counts the starts of subscribed filters, and opens a gap for each that preceded the subscription. This follows each
-/// change of the policy, because the next one may remove the filter.
-pub(super) fn count_filter_starts(file: &mut OpenFile) {
-    for filter in &file.policy.clone().filters {
-        let queue = &mut file.state.queue;
-        if let Some((since_ms, at_ms)) = filter.since_ms.zip(queue.subscriptions.of(filter))
-            && queue.starting.remove(&filter.filter)
-        {
-            queue.filter_starts += 1;
-            file.is_dirty = true;
-            if at_ms > since_ms {
-                file.add_gap(since_ms + 1, at_ms, GapReason::NotSubscribed);
-            }
-        }
-    }
-}
-
 /// Opens a gap for each filter that took effect before the session had subscribed to it, even if it is removed by
 /// now. The session has the subscriptions of the file's policy.
 pub(super) fn check_filter_starts(file: &mut OpenFile, now_ms: i64) {
-    count_filter_starts(file);
+    file.count_filter_starts();
     let (policy, queue) = (file.policy.clone(), &mut file.state.queue);
     let is_removed = |name: &String| policy.filters.iter().all(|it| it.filter != *name);
     let removed = queue.starting.extract_if(.., is_removed).count();

@@ -55,7 +55,10 @@ fn no_reading_is_lost_during_a_migration_or_sealing() {
         nodes.cut_power(&[0], &mut || rng.chance(1, 2)).unwrap();
     }
     start(&mut nodes);
-    let export = run(&nodes, "export --format jsonl --raw");
+    // An export is refused while the copy is far behind its queue.
+    let export = || tests::run(&mut nodes[0].subcommand("export --format jsonl --raw --config quorate.toml"));
+    let export =
+        poll_within(TIMEOUT, export, |it| !it.stderr.contains("still storing its queue")).assert_success();
     assert!(
         numbers(&export.stdout) == Vec::from_iter(0..total) && export.stderr.is_empty(),
         "{}",
