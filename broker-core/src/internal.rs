@@ -20,6 +20,11 @@ pub mod admin {
     }
 }
 
+/// The state machine of the alerts.
+pub mod alerts {
+    pub use crate::alerts::*;
+}
+
 /// Arrival times, queued QoS 0 and recording subscriptions.
 pub mod annotation {
     pub use crate::gateway::annotator::MessageOptions;

@@ -111,6 +111,7 @@ pub mod wal;
 mod activity;
 mod admin;
 mod admin_error;
+mod alerts;
 mod api;
 mod architecture;
 mod archive;

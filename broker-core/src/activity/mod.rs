@@ -25,7 +25,7 @@ pub use device_record::{DeviceCounters, DeviceIncident, DeviceRecord, LastPublis
 pub use devices::{
     ConnectionClose, DeviceTable, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error,
 };
-pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, SilenceChanges, SilenceDetector, SilenceRule, SilentTopic};
+pub use silence::{RULES_MAX, SilenceDetector, SilenceReport, SilenceRule, SilentTopic};
 pub use topics::{SubtreeActivity, TopicActivity, TopicRecord, VALUE_BYTES_MAX};
 
 use crate::base::ids::{ConnId, NodeId};

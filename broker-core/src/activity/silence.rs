@@ -1,7 +1,6 @@
 //! Detects topics on which the expected messages have stopped.
 //!
-//! The state of each alert is replicated with the time of the topic's last message. So any member can resolve
-//! an alert that another has fired, and a restarted member does not fire it again.
+//! The members exchange the time of each watched topic's last message, so that each of them can evaluate the rules.
 
 use super::bounded_table::{BoundedTable, TableEntry, TableValue};
 use crate::auth::covers;
@@ -10,13 +9,11 @@ use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
 /// The maximum number of rules: one for each bit of a mask.
-pub const RULES_MAX: usize = u64::BITS as usize;
-/// The maximum number of active alerts. Further silent topics are only counted.
-pub const SILENCE_ALERTS_MAX: usize = 100;
+pub const RULES_MAX: usize = u128::BITS as usize;
+/// The maximum number of topics with an alert of their own. Further silent topics are only counted.
+const SILENCE_ALERTS_MAX: usize = 100;
 /// The number of topics beyond that limit that an evaluation names.
 const UNREPORTED_NAMED_MAX: usize = 5;
-/// The maximum number of changes in one evaluation, which paces the notifications.
-const CHANGES_MAX: usize = 20;
 /// The longest time after a node's start in which it fires no alert, so that the devices can reconnect.
 const STARTUP_GRACE_MAX_MS: u64 = 120_000;
 
@@ -38,26 +35,20 @@ pub struct SilenceRule {
 pub struct SilentTopic {
     /// The topic, or the filter of a rule that no topic has matched.
     pub topic: Rc<str>,
-    /// The time of the last message before the alert, if there was one.
+    /// The time of the last message, if there was one.
     pub last_ms: Option<u64>,
-    /// When the alert fired.
-    pub fired_ms: u64,
     /// The pause that the topic has exceeded.
     pub after_ms: u64,
 }
 
 /// The result of an evaluation.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct SilenceChanges {
-    /// The alerts that have become active.
-    pub fired: Vec<SilentTopic>,
-    /// The active alerts whose notifications an earlier reporter may not have sent.
-    pub resent: Vec<SilentTopic>,
-    /// The alerts that have ended.
-    pub resolved: Vec<SilentTopic>,
-    /// The number of silent topics beyond the limit of active alerts.
+pub struct SilenceReport {
+    /// The silent topics that get an alert of their own.
+    pub silent: Vec<SilentTopic>,
+    /// The number of silent topics beyond the limit of alerts.
     pub unreported: usize,
-    /// Those of them that have exceeded their rule last, the latest first, each with that time as `fired_ms`.
+    /// Those of them that have exceeded their rule last, the latest first.
     pub latest_unreported: Vec<SilentTopic>,
 }
 
@@ -78,9 +69,7 @@ pub(super) struct WatchedTopic {
     /// The number of the last change.
     pub(super) change: u64,
     /// One bit for each matching rule.
-    rules: u64,
-    /// The transition of the alert whose notifications this process has queued.
-    queued: u64,
+    rules: u128,
 }
 
 /// The replicated state of a topic. Each field merges by maximum.
@@ -91,17 +80,15 @@ pub(super) struct WatchState {
     has_repeated: bool,
     /// The topic is ignored until it has a message after this time.
     forgotten_ms: Option<u64>,
-    alert: AlertState,
+    /// Unused, but part of the format of the pages.
+    reserved: (u64, u64, u64, Option<u64>, bool),
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct AlertState {
-    /// Odd while the alert is active.
-    transitions: u64,
-    fired_ms: u64,
-    after_ms: u64,
-    last_ms: Option<u64>,
-    is_sent: bool,
+impl SilentTopic {
+    /// The time at which the pause after the last message has exceeded the rule.
+    pub fn exceeded_ms(&self) -> u64 {
+        self.last_ms.unwrap_or(0) + self.after_ms
+    }
 }
 
 impl SilenceRule {
@@ -127,35 +114,6 @@ impl SilenceDetector {
         }
     }
 
-    /// The active alerts.
-    pub fn active(&self) -> impl Iterator<Item = SilentTopic> {
-        self.entries().filter(|entry| entry.record.state.is_active()).map(subject)
-    }
-
-    /// The topics and filters with an active alert, except forgotten topics, whose alerts are about to end.
-    pub fn silent_topics(&self) -> impl Iterator<Item = &str> {
-        let is_silent =
-            |state: &WatchState| state.is_active() && (state.is_expected() || state.last_ms.is_none());
-        self.entries().filter(move |entry| is_silent(&entry.record.state)).map(|entry| &*entry.name)
-    }
-
-    /// The number of rules.
-    pub fn rule_count(&self) -> usize {
-        self.rules.len()
-    }
-
-    /// Marks this process's alerts for which `has_left_queues` holds, so that no later reporter resends them.
-    pub fn confirm_sent(&mut self, has_left_queues: &dyn Fn(SilentTopic) -> bool) {
-        for entry in self.table.entries_mut() {
-            let WatchedTopic { state, queued, .. } = entry.record;
-            let is_own = state.is_active() && queued == state.alert.transitions;
-            if is_own && !state.alert.is_sent && has_left_queues(subject(entry)) {
-                self.changes += 1;
-                (entry.record.state.alert.is_sent, entry.record.change) = (true, self.changes);
-            }
-        }
-    }
-
     /// Each rule, with the number of topics that it watches.
     pub fn rules(&self) -> impl Iterator<Item = (&SilenceRule, usize)> {
         self.rules.iter().enumerate().map(|(index, rule)| {
@@ -177,69 +135,48 @@ impl SilenceDetector {
         count
     }
 
-    /// Fires and resolves alerts. Only one member should call this, and it must have merged the others'
-    /// messages up to `now_ms`.
-    pub fn evaluate(&mut self, now_ms: u64, uptime_ms: u64) -> SilenceChanges {
+    /// The silent topics at `now_ms`, up to which this node must have merged the other members' messages. A topic
+    /// whose alert `is_firing` stays silent until its next message, even if the node or its rule has started anew.
+    pub fn evaluate(&self, now_ms: u64, uptime_ms: u64, is_firing: &dyn Fn(&str) -> bool) -> SilenceReport {
         let published = self.entries().filter(|entry| entry.record.state.last_ms.is_some());
         let matched = published.fold(0, |rules, entry| rules | entry.record.rules);
-        let (mut active, mut changes) = (self.active().count(), SilenceChanges::default());
-        for entry in self.table.entries_mut() {
-            let WatchedTopic { state, change, rules, queued } = &mut entry.record;
+        let (mut silent, mut new) = (Vec::new(), Vec::new());
+        for TableEntry { name, record: WatchedTopic { state, rules, .. }, .. } in self.entries() {
             let applies = |index: usize, rule: &SilenceRule| match state.last_ms {
                 Some(_) => state.is_expected() && *rules >> index & 1 == 1,
-                None => matched >> index & 1 == 0 && *rule.filter.as_str() == *entry.name,
+                None => matched >> index & 1 == 0 && *rule.filter.as_str() == **name,
             };
-            // A rule that starts anew does not resolve an active alert.
-            let silent_since_ms = match state.is_active() {
-                true => state.alert.fired_ms.saturating_sub(state.alert.after_ms),
-                false => u64::MAX,
-            };
-            let exceeded = self.rules.iter().enumerate().filter(|(index, rule)| {
-                let start_ms =
-                    self.rule_starts_ms[*index].min(silent_since_ms).max(state.last_ms.unwrap_or(0));
-                applies(*index, rule) && now_ms.saturating_sub(start_ms) >= rule.after_ms
-            });
-            let has_capacity = changes.fired.len() + changes.resolved.len() < CHANGES_MAX;
+            let pause_ms = now_ms.saturating_sub(state.last_ms.unwrap_or(0));
+            let exceeded = self.rules.iter().enumerate();
+            let exceeded =
+                exceeded.filter(|(index, rule)| pause_ms >= rule.after_ms && applies(*index, rule));
+            let Some(after_ms) = exceeded.clone().map(|(_, rule)| rule.after_ms).min() else { continue };
             // An old rule can lack topics because of a restore, so it waits for its whole pause.
             let grace_max_ms = if state.last_ms.is_some() { STARTUP_GRACE_MAX_MS } else { u64::MAX };
-            let list = match (exceeded.map(|(_, rule)| rule.after_ms).min(), state.is_active()) {
-                (Some(after_ms), false) if active >= SILENCE_ALERTS_MAX => {
-                    let (last_ms, fired_ms) = (state.last_ms, state.last_ms.unwrap_or(0) + after_ms);
-                    changes.add_unreported(SilentTopic {
-                        topic: entry.name.clone(),
-                        last_ms,
-                        fired_ms,
-                        after_ms,
-                    });
-                    continue;
-                }
-                (Some(after_ms), false) if has_capacity && uptime_ms >= after_ms.min(grace_max_ms) => {
-                    state.alert = AlertState {
-                        fired_ms: now_ms,
-                        after_ms,
-                        last_ms: state.last_ms,
-                        is_sent: false,
-                        ..state.alert
-                    };
-                    active += 1;
-                    &mut changes.fired
-                }
-                (Some(_), true) if !state.alert.is_sent && *queued != state.alert.transitions => {
-                    *queued = state.alert.transitions;
-                    changes.resent.push(subject(entry));
-                    continue;
-                }
-                // After a suspension, `now_ms` can precede another reporter's alert.
-                (None, true) if has_capacity && now_ms >= state.alert.fired_ms => &mut changes.resolved,
-                _ => continue,
+            let is_due = |(index, rule): (usize, &SilenceRule)| {
+                now_ms.saturating_sub(self.rule_starts_ms[index]) >= rule.after_ms
             };
-            state.alert.transitions += 1;
-            *queued = state.alert.transitions;
-            self.changes += 1;
-            *change = self.changes;
-            list.push(subject(entry));
+            let is_in_grace = uptime_ms < after_ms.min(grace_max_ms);
+            let topic = SilentTopic { topic: name.clone(), last_ms: state.last_ms, after_ms };
+            if is_firing(name) {
+                silent.push(topic);
+            } else if exceeded.clone().any(is_due) {
+                new.push((is_in_grace, topic));
+            }
         }
-        changes
+        // All members choose the same topics. Beyond the limit, the grace does not end the alert for the rest.
+        new.sort_unstable_by(|(_, a), (_, b)| (a.exceeded_ms(), &a.topic).cmp(&(b.exceeded_ms(), &b.topic)));
+        let free = SILENCE_ALERTS_MAX.saturating_sub(silent.len());
+        let mut new = Vec::from_iter(
+            new.into_iter().filter(|(is_in_grace, _)| free == 0 || !is_in_grace).map(|it| it.1),
+        );
+        silent.extend(new.drain(..new.len().min(free)));
+        let unreported = new.len();
+        SilenceReport {
+            silent,
+            unreported,
+            latest_unreported: new.into_iter().rev().take(UNREPORTED_NAMED_MAX).collect(),
+        }
     }
 
     /// Returns whether the rules have changed.
@@ -300,7 +237,7 @@ impl SilenceDetector {
             last_ms: own.last_ms.max(other.last_ms),
             has_repeated: own.has_repeated || other.has_repeated || are_distinct,
             forgotten_ms: own.forgotten_ms.max(other.forgotten_ms),
-            alert: own.alert.max(other.alert),
+            ..own
         };
         if watched.state != own {
             self.changes += 1;
@@ -310,9 +247,8 @@ impl SilenceDetector {
 
     pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
         for entry in self.table.entries_mut() {
-            let WatchState { last_ms, forgotten_ms, alert, .. } = &mut entry.record.state;
-            [last_ms, forgotten_ms, &mut alert.last_ms].into_iter().flatten().for_each(&mut *visit);
-            visit(&mut alert.fired_ms);
+            let WatchState { last_ms, forgotten_ms, .. } = &mut entry.record.state;
+            [last_ms, forgotten_ms].into_iter().flatten().for_each(&mut *visit);
         }
     }
 
@@ -321,29 +257,11 @@ impl SilenceDetector {
     }
 }
 
-impl SilenceChanges {
-    fn add_unreported(&mut self, topic: SilentTopic) {
-        self.unreported += 1;
-        let index = self.latest_unreported.partition_point(|other| other.fired_ms >= topic.fired_ms);
-        self.latest_unreported.insert(index, topic);
-        self.latest_unreported.truncate(UNREPORTED_NAMED_MAX);
-    }
-}
-
-fn matching(rules: &[SilenceRule], topic: &str) -> u64 {
-    rules.iter().rev().fold(0, |mask, rule| mask << 1 | u64::from(rule.matches(topic)))
-}
-
-fn subject(entry: &TableEntry<WatchedTopic>) -> SilentTopic {
-    let AlertState { fired_ms, after_ms, last_ms, .. } = entry.record.state.alert;
-    SilentTopic { topic: entry.name.clone(), last_ms, fired_ms, after_ms }
+fn matching(rules: &[SilenceRule], topic: &str) -> u128 {
+    rules.iter().rev().fold(0, |mask, rule| mask << 1 | u128::from(rule.matches(topic)))
 }
 
 impl WatchState {
-    fn is_active(&self) -> bool {
-        self.alert.transitions % 2 == 1
-    }
-
     fn is_expected(&self) -> bool {
         self.last_ms > self.forgotten_ms
     }
@@ -357,7 +275,7 @@ impl TableValue for WatchedTopic {
     fn priority(&self) -> (u8, u64) {
         let state = &self.state;
         let class = match () {
-            () if state.is_active() || (self.rules != 0 && state.last_ms.is_none()) => 3,
+            () if self.rules != 0 && state.last_ms.is_none() => 3,
             () if self.rules != 0 && state.is_expected() => 1 + u8::from(state.has_repeated),
             () => 0,
         };

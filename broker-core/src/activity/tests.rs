@@ -2,7 +2,7 @@
 
 use super::{
     ActivityTracker, AntiEntropyCursor, ConnectionClose, ConnectionTraffic, DeviceRecord, InvalidPage,
-    SilenceChanges, SilenceRule, TABLE_BYTES_MAX,
+    SilenceRule, TABLE_BYTES_MAX,
 };
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::rng::Rng;
@@ -80,10 +80,10 @@ fn copy(from: &ActivityTracker, to: &mut ActivityTracker) {
     import(to, &scan(from, &mut AntiEntropyCursor::default()));
 }
 
-/// The topics of the fired and the resolved alerts.
-fn evaluate(activity: &mut ActivityTracker, now_ms: u64) -> [String; 2] {
-    let SilenceChanges { fired, resolved, .. } = activity.silence.evaluate(now_ms, u64::MAX);
-    [fired, resolved].map(|alerts| Vec::from_iter(alerts.iter().map(|alert| &*alert.topic)).join(" "))
+/// The silent topics, if the alerts of `firing` are firing.
+fn silent(activity: &ActivityTracker, now_ms: u64, firing: &[&str]) -> String {
+    let report = activity.silence.evaluate(now_ms, u64::MAX, &|topic| firing.contains(&topic));
+    Vec::from_iter(report.silent.iter().map(|silent| &*silent.topic)).join(" ")
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn a_flood_of_new_names_is_bounded_and_spares_established_records() {
     assert!(node.silence.rules().all(|(_, topics)| topics < BUDGET / 400));
     assert_eq!(record(&node, "sensor").counts().published, 2);
     assert_eq!(node.topics.get("freezer").map(|topic| &*topic.value), Some(&b"-80"[..]));
-    assert_eq!(evaluate(&mut node, 3_000), ["freezer", ""]);
+    assert_eq!(silent(&node, 3_000, &[]).split(' ').next(), Some("freezer"));
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn a_subtree_sums_its_topics_even_if_a_sibling_sorts_between_them() {
 }
 
 #[test]
-fn silence_fires_once_and_resolves_once_across_members() {
+fn members_agree_on_the_silent_topics() {
     let mut first = member(1);
     ["lab/1/freezer", "lab/2/freezer", "lab/1/door"]
         .iter()
@@ -248,28 +248,29 @@ fn silence_fires_once_and_resolves_once_across_members() {
     let [mut first, mut second] = [first, member(2)].map(|one| watching(one, "lab/+/freezer"));
     second.on_publish(None, "lab/2/freezer", b"", 900);
     copy(&second, &mut first);
-    assert_eq!(evaluate(&mut first, 1_099), ["", ""]);
-    assert_eq!(first.silence.evaluate(1_100, 999), SilenceChanges::default(), "the node has just started");
-    assert_eq!(evaluate(&mut first, 1_100), ["lab/1/freezer", ""]);
+    assert_eq!(silent(&first, 1_099, &[]), "");
+    let after_start =
+        [false, true].map(|is_firing| first.silence.evaluate(1_100, 999, &|_| is_firing).silent.len());
+    assert_eq!(after_start, [0, 1], "a node that has just started only continues alerts");
     copy(&first, &mut second);
-    assert_eq!(evaluate(&mut second, 1_200), ["", ""]);
+    assert_eq!([&first, &second].map(|node| silent(node, 1_100, &[])), ["lab/1/freezer"; 2]);
     second.on_publish(None, "lab/1/freezer", b"", 1_800);
-    assert_eq!(evaluate(&mut second, 1_900), ["lab/2/freezer", "lab/1/freezer"]);
+    assert_eq!(silent(&second, 1_900, &["lab/1/freezer"]), "lab/2/freezer");
     assert_eq!(second.silence.forget(&filter("lab/2/#")), 1);
     copy(&second, &mut first);
-    assert_eq!(evaluate(&mut first, 2_000), ["", "lab/2/freezer"]);
-    assert_eq!(evaluate(&mut first, 9_000), ["lab/1/freezer", ""]);
+    assert_eq!(silent(&first, 2_000, &["lab/2/freezer"]), "");
+    assert_eq!(silent(&first, 9_000, &[]), "lab/1/freezer");
     first.set_silence_rules(Vec::new());
-    assert_eq!(evaluate(&mut first, 9_000), ["", "lab/1/freezer"]);
+    assert_eq!(silent(&first, 9_000, &["lab/1/freezer"]), "");
 }
 
 #[test]
 fn a_rule_without_any_message_fires_for_its_filter() {
     for text in ["lab/+", "lab/#", "lab/1"] {
         let mut node = watching(member(1), text);
-        assert_eq!(evaluate(&mut node, 1_000), [text, ""]);
+        assert_eq!(silent(&node, 1_000, &[]), text);
         node.on_publish(None, "lab/1", b"", 1_500);
-        assert_eq!(evaluate(&mut node, 2_000), ["", text]);
+        assert_eq!(silent(&node, 2_000, &[text]), "");
     }
 }
 
@@ -278,15 +279,16 @@ fn an_exclusion_applies_only_to_its_rule_and_resolves_only_its_topics() {
     let excluding = SilenceRule { except: vec![filter("lab/+/status")], ..rule("lab/#") };
     let mut node = watching(member(1), "lab/#");
     ["lab/1/t", "lab/1/status"].iter().for_each(|topic| node.on_publish(None, topic, b"1", 1));
-    assert_eq!(evaluate(&mut node, 2_000), ["lab/1/t lab/1/status", ""]);
+    assert_eq!(silent(&node, 2_000, &[]), "lab/1/status lab/1/t");
     node.set_silence_rules(vec![excluding, rule("lab/2/status")]);
     ["lab/2/status", "lab/3/status"].iter().for_each(|topic| node.on_publish(None, topic, b"1", 2_000));
     node.silence.on_copy("lab/4/status", 0);
-    assert_eq!(evaluate(&mut node, 3_000), ["lab/2/status", "lab/1/status"]);
+    assert_eq!(silent(&node, 3_000, &["lab/1/t", "lab/1/status"]), "lab/1/t lab/2/status");
 
     node.set_silence_rules(vec![SilenceRule { since_ms: 4_000, ..rule("lab/#") }]);
-    assert_eq!(evaluate(&mut node, 4_999), ["", ""]);
-    assert_eq!(evaluate(&mut node, 5_000), ["lab/1/status lab/3/status", ""]);
+    let firing = ["lab/1/t", "lab/2/status"];
+    assert_eq!(silent(&node, 4_999, &firing), "lab/1/t lab/2/status");
+    assert_eq!(silent(&node, 5_000, &firing), "lab/1/t lab/2/status lab/1/status lab/3/status");
 }
 
 #[test]
@@ -294,21 +296,7 @@ fn a_rule_whose_topics_are_all_excluded_fires_for_its_filter() {
     let mut node = member(1);
     node.set_silence_rules(vec![SilenceRule { except: vec![filter("lab/+")], ..rule("lab/#") }]);
     node.on_publish(None, "lab/status", b"1", 1);
-    assert_eq!(evaluate(&mut node, 2_000), ["lab/#", ""]);
-}
-
-#[test]
-fn a_new_reporter_resends_only_unsent_alerts_and_resolves_none_from_the_past() {
-    for is_sent in [false, true] {
-        let [mut first, mut second] = [1, 2].map(|node| watching(member(node), "t"));
-        assert_eq!(evaluate(&mut first, 1_000), ["t", ""]);
-        first.silence.confirm_sent(&|_| is_sent);
-        copy(&first, &mut second);
-        second.silence.confirm_sent(&|_| true);
-        assert_eq!(evaluate(&mut second, 500), ["", ""]);
-        let resent = [(); 2].map(|()| second.silence.evaluate(2_000, 0).resent.len());
-        assert_eq!(resent, [usize::from(!is_sent), 0]);
-    }
+    assert_eq!(silent(&node, 2_000, &[]), "lab/#");
 }
 
 #[test]
@@ -323,15 +311,22 @@ fn a_long_pause_becomes_the_usual_interval_only_if_it_repeats() {
 }
 
 #[test]
-fn alerts_are_paced_and_limited() {
+fn alerts_are_limited_and_a_firing_one_is_not_displaced() {
     let mut node = watching(member(1), "#");
-    (0..130).for_each(|number| node.on_publish(None, &number.to_string(), b"", 1));
-    let rounds =
-        [(); 6].map(|()| node.silence.evaluate(5_000, u64::MAX)).map(|one| (one.fired.len(), one.unreported));
-    assert_eq!(rounds, [(20, 0), (20, 0), (20, 0), (20, 0), (20, 30), (0, 30)]);
+    (0..130).for_each(|number| node.on_publish(None, &number.to_string(), b"", number));
     node.on_publish(None, "freezer", b"", 6_000);
-    let changes = node.silence.evaluate(20_000, u64::MAX);
-    assert_eq!((changes.unreported, &*changes.latest_unreported[0].topic), (31, "freezer"));
+    let report = node.silence.evaluate(20_000, u64::MAX, &|topic| topic == "129");
+    assert_eq!((report.silent.len(), &*report.silent[0].topic), (100, "129"));
+    assert_eq!((report.unreported, &*report.latest_unreported[0].topic), (31, "freezer"));
+}
+
+#[test]
+fn a_released_page_with_the_state_of_an_alert_opens() {
+    let mut page = b"\x01\x00\x01\x01t\x01\x03\x00\x00\x01\xd0\x0f\xe8\x07\x01\x03\x00".to_vec();
+    page.extend(crc32c::crc32c(&page).to_le_bytes());
+    let mut node = watching(member(1), "#");
+    assert_eq!(node.import(&page), Ok(()));
+    assert_eq!([1_002, 1_003].map(|now_ms| silent(&node, now_ms, &[])), ["", "t"]);
 }
 
 #[test]
@@ -341,7 +336,6 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
     node.devices.on_connected(CONN, &identity("a", "alice"), 2);
     node.on_publish(Some((CONN, "a")), "t", b"", 3);
     node.devices.on_closed(CONN, "a", close(ReasonCode::SessionTakenOver, "taken"), 4);
-    evaluate(&mut node, 2_000);
     let page = node.export(&mut AntiEntropyCursor::default());
     let history =
         b"\x01\x01\x04\x8e\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\

@@ -33,9 +33,9 @@ fn first_message(member: &mut ActivityTracker, topic: &str, second: u64) {
     member.silence.on_copy(topic, member.clock.now_ms(at(second)));
 }
 
-fn fired(member: &mut ActivityTracker, second: u64) -> Vec<String> {
-    let changes = member.silence.evaluate(member.clock.now_ms(at(second)), u64::MAX);
-    changes.fired.iter().map(|silent| silent.topic.to_string()).collect()
+fn silent(member: &ActivityTracker, second: u64) -> Vec<String> {
+    let report = member.silence.evaluate(member.clock.now_ms(at(second)), u64::MAX, &|_| false);
+    report.silent.iter().map(|silent| silent.topic.to_string()).collect()
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn a_step_neither_hastens_nor_delays_an_alert() {
         let mut node = member(1, 0, 0);
         first_message(&mut node, "lab/1", 5);
         assert_eq!(node.synchronize(at(10), wall_ms(10, step_ms), 1), Some(step_ms));
-        assert!(fired(&mut node, 29).is_empty());
-        assert_eq!(fired(&mut node, 30), ["lab/1"]);
+        assert!(silent(&node, 29).is_empty());
+        assert_eq!(silent(&node, 30), ["lab/1"]);
     }
 }
 
@@ -60,8 +60,8 @@ fn a_wrong_member_follows_the_majority_despite_a_broken_link() {
         wrong.clock.merge(&relay.clock.samples(now, wall_ms(2, 0)), now, now);
         assert_eq!(wrong.synchronize(now, wall_ms(2, error_ms), 3), Some(-error_ms));
         reporter.import(&wrong.export(&mut AntiEntropyCursor::default())).expect("intact");
-        assert!(fired(&mut reporter, 25).is_empty());
-        assert_eq!(fired(&mut reporter, 26), ["lab/3"]);
+        assert!(silent(&reporter, 25).is_empty());
+        assert_eq!(silent(&reporter, 26), ["lab/3"]);
     }
 }
 
@@ -75,7 +75,7 @@ fn the_correction_of_a_boot_clock_leaves_the_loaded_records_in_place() {
         node.synchronize(at(10), wall_ms(10, error_ms), 1);
         first_message(&mut node, "lab/new", 11);
         node.synchronize(at(12), wall_ms(12, 0), 1);
-        let alerts = [25, 26, 35, 36].map(|second| fired(&mut node, second).concat());
-        assert_eq!(alerts, ["", "lab/old", "", "lab/new"], "{error_ms}");
+        let alerts = [25, 26, 35, 36].map(|second| silent(&node, second).join(" "));
+        assert_eq!(alerts, ["", "lab/old", "lab/old", "lab/old lab/new"], "{error_ms}");
     }
 }

@@ -272,9 +272,8 @@ fn a_fetched_copy_is_no_sign_of_life() {
         activity(&mut bed).set_silence_rules(vec![rule]);
         let silent = |bed: &mut Testbed| {
             let now_ms = bed.wall().as_millis();
-            let silence = &mut activity(bed).silence;
-            silence.evaluate(now_ms, u64::MAX);
-            silence.active().map(|alert| alert.topic.to_string()).collect::<Vec<_>>()
+            let report = activity(bed).silence.evaluate(now_ms, u64::MAX, &|_| false);
+            report.silent.iter().map(|silent| silent.topic.to_string()).collect::<Vec<_>>()
         };
         let mut mosquitto = FakeMosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
         for _ in 0..3 {

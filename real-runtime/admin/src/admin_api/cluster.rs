@@ -152,6 +152,11 @@ impl<N: Net + Clone + 'static> ClusterApi<N> {
         links.filter(|(node, link)| link.is_connected && *node != self.own).map(|(node, _)| node).collect()
     }
 
+    /// All members, including this node.
+    pub(super) fn members(&self) -> impl Iterator<Item = NodeId> + use<N> {
+        self.member_links().into_keys()
+    }
+
     /// The number of members, including this node.
     pub(super) fn member_count(&self) -> usize {
         self.member_links().len()

@@ -11,6 +11,7 @@
 mod access;
 mod access_control;
 mod activity;
+mod alert_calls;
 mod archive;
 mod balancing;
 pub mod client;
@@ -35,6 +36,7 @@ pub use access::calls::ReloadFiles;
 pub use access::password_tags::PasswordTagSync;
 pub use access_control::{SharedTokenChecker, TokenChecker};
 pub use activity::file::ActivityFile;
+pub use alert_calls::start_alerts;
 pub use archive::{ArchiveFile, await_initial_filters};
 pub use balancing::ROUND_INTERVAL;
 pub use server::start;

@@ -17,7 +17,6 @@ use hyper::http::{HeaderValue, Method, Response, StatusCode};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::Role;
 use quorate_node::node::inspect::request::QueryParams;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
 use quorate_node::transport::tls::{Expiry, ExpiryKind};
 use std::rc::Rc;
 use std::time::SystemTime;
@@ -94,8 +93,8 @@ impl ApiServer {
     }
 
     fn metrics(&self) -> Response<ApiBody> {
-        let mut node = self.cluster.node().borrow_mut();
-        let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect_btree();
+        let node = self.cluster.node().borrow();
+        let alerts = node.active_alerts().map(|alert| alert.alert).collect_btree();
         let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };
         let password_cache = PasswordCacheMetrics {
             users: node.password_cache().map_or(0, |cache| cache.users() as u64),

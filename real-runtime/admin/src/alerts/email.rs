@@ -122,6 +122,7 @@ impl Mailer {
         let automatic =
             HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let host = origin.host.as_ref().map(|host| format!(" on {}", plain(host))).unwrap_or_default();
+        let link = alert.link.as_ref().map(|link| format!("{link}\n\n")).unwrap_or_default();
         let unique =
             getrandom::u64().ok().map(|random| format!("<{random:016x}@{}>", self.from.email.domain()));
         let builder = Message::builder()
@@ -132,7 +133,7 @@ impl Mailer {
         builder
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN)
-            .body(format!("{}\n\nReported by {origin}{host}.\n", plain(&alert.text)))
+            .body(format!("{}\n\n{link}Reported by {origin}{host}.\n", plain(&alert.text)))
             .map_err(EmailError::Compose)
     }
 

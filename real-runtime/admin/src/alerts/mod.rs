@@ -1,24 +1,19 @@
-//! Alerts for the administrator. Each alert is reported when it fires, when it becomes worse, and when it is
-//! resolved.
+//! Alerts for the administrator. The core's state machine decides on all notifications, and this module supplies its
+//! conditions, files, messages and destinations.
 //!
 //! ```text
-//!   core and host ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery, history
+//!   core and host ─► watch: rules ─► driver ◄─► Alerter ─► destinations, history, log, MQTT
+//!                                      ▲──► files, other members
 //! ```
-//! Each node evaluates the rules independently. A condition that all members observe, such as a
-//! node being down, is reported by the reachable node with the lowest ID. If the reporter's file
-//! lacks a destination, another member relays the alert.
 
-mod delivery;
 mod destination;
+mod destination_set;
+mod driver;
 mod email;
 mod encoded_words;
-mod history_file;
+mod files;
 mod host;
-mod inherited;
 mod notification;
-mod notifiers;
-mod open_alerts;
-mod relay;
 mod rules;
 mod silence;
 mod test_alert;
@@ -26,8 +21,9 @@ mod watch;
 mod webhook;
 
 pub use destination::check_destinations;
-pub use history_file::HistoryLock;
+pub(crate) use driver::{AlertDriver, MemberTransport};
+pub use files::SaveLock;
 pub(crate) use host::clock_offsets;
+pub(crate) use silence::silent_topics;
 pub(crate) use test_alert::test_destinations;
 pub use test_alert::{AlertTestReport, send_test_alert};
-pub use watch::watch;

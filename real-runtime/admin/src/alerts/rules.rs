@@ -1,6 +1,7 @@
 //! The alert rules: derives the current alert conditions from a node's state.
 
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::{AlertScope, Condition};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::internal::base::ids::is_archive;
 use broker_core::internal::bridge::{BridgeState, BridgeStatus};
@@ -10,8 +11,7 @@ use broker_core::view::NodeView;
 use broker_core::view::health::{DropCause, GroupHealth, Health};
 use quorate_common::config::AlertOptions;
 use quorate_common::escape::plain;
-use quorate_node::observability::alert_routing::ConfigDifference;
-use quorate_node::observability::alert_tracker::{AlertScope, Condition};
+use quorate_node::observability::alert_source::ConfigDifference;
 use quorate_node::os::host_stats::HostStats;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +80,8 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect_btree();
     for node in &broken {
         let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
-        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, AlertScope::Node);
+        let scope = if *node == own { AlertScope::Node } else { AlertScope::Cluster };
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, scope);
     }
     // A node that has not joined yet, or has left, does not report outages.
     if health.is_member() {
@@ -106,7 +107,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "{about} keeps closing its connection on the same message, which blocks its queue; \
              `quorate sessions show` prints the message, and `quorate sessions skip` moves it aside"
         );
-        add("session_stuck", about, text, Duration::ZERO, AlertScope::Movable);
+        add("session_stuck", about, text, Duration::ZERO, AlertScope::Cluster);
     }
     let absent: BTreeSet<&str> = input.absent_recorders.iter().map(String::as_str).collect_btree();
     for client in absent.into_iter().take(CLIENT_ALERTS_MAX) {
@@ -116,7 +117,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              with `quorate sessions delete`",
             quoted(client)
         );
-        add("recorder_absent", about, text, RECORDER_ALERT_DELAY, AlertScope::Movable);
+        add("recorder_absent", about, text, RECORDER_ALERT_DELAY, AlertScope::Cluster);
     }
     let locked: BTreeSet<&str> = input.locked_queues.iter().map(String::as_str).collect_btree();
     for about in locked.into_iter().take(CLIENT_ALERTS_MAX).map(queue_owner) {
@@ -124,7 +125,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "{about} has lost access to messages in its queue, which are kept but not delivered; restore the access \
              rule or the password, or discard them with `quorate sessions delete`"
         );
-        add("queue_locked", about, text, Duration::ZERO, AlertScope::Movable);
+        add("queue_locked", about, text, Duration::ZERO, AlertScope::Cluster);
     }
     let shards = &input.view.shards;
     let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
@@ -141,7 +142,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let text = format!(
             "node {node} is {entries} log entries behind the leader; check the speed of its disk and its network"
         );
-        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, AlertScope::Movable);
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, AlertScope::Cluster);
     }
     if let Some(text) = nearly_spent_budget(health, options) {
         add("queue_nearly_full", here(), text, Duration::ZERO, AlertScope::Node);
@@ -210,7 +211,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             format!("bridge {name}"),
             format!("the bridge {name} {problem}"),
             OUTAGE_ALERT_DELAY,
-            AlertScope::Movable,
+            AlertScope::Cluster,
         );
     }
     for BridgeStatus { name, dead_letters, warnings, .. } in &input.bridges {
@@ -219,7 +220,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 "the bridge {name} has dead letters, which are messages that it could not forward; see \
                  `quorate bridges dead-letters {name}`, and resend or discard them"
             );
-            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, AlertScope::Movable);
+            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, AlertScope::Cluster);
         }
         if !warnings.is_empty() {
             let text =
@@ -229,7 +230,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 format!("bridge {name}"),
                 text,
                 Duration::ZERO,
-                AlertScope::Movable,
+                AlertScope::Cluster,
             );
         }
     }
@@ -246,10 +247,10 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              `quorate config reload`",
             input.member_differences.join(" and in ")
         );
-        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, AlertScope::Comparison);
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, AlertScope::Cluster);
     }
     for ConfigDifference { about, text } in &input.table_differences {
-        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, AlertScope::Comparison);
+        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, AlertScope::Cluster);
     }
     if input.quota_refusals > 0 {
         let text = format!(

@@ -3,7 +3,7 @@
 use super::destination::{Destination, DestinationError, check_destinations};
 use super::notification::{AlertSender, SendError};
 use broker_core::internal::admin::Settings;
-use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::admin_types::node::Alert;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_node::access::definitions::{self, EffectiveDefinition};
@@ -44,10 +44,9 @@ pub(crate) async fn test_destinations(
 ) -> AlertTestReport {
     let alert = Alert {
         alert: "test".to_owned(),
-        about: String::new(),
-        state: AlertState::Active,
         text: "this is a test alert; no action is needed".to_owned(),
         since_ms: clock::wall().as_millis(),
+        ..Alert::default()
     };
     let origin = AlertSender::new(config);
     let start = |EffectiveDefinition { name, options, .. }| {

@@ -168,24 +168,24 @@ pub struct ShardStats {
 pub struct Alert {
     /// The name of the alert.
     pub alert: String,
-    /// The affected node, or empty if the alert concerns the whole cluster.
+    /// The affected node, client or topic, or empty if the alert concerns the whole cluster.
     pub about: String,
     pub state: AlertState,
     /// The problem and its remedy.
     pub text: String,
     /// When the condition was first seen, in milliseconds since the Unix epoch.
     pub since_ms: u64,
+    /// Increases each time that this alert fires for this subject. A resolution has the number that it ends.
+    pub occurrence: u64,
+    /// The address of a page that shows the cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
 }
 
 impl Alert {
     /// Whether both have the same name and subject, and so describe one condition.
     pub fn is_same(&self, other: &Alert) -> bool {
         (&self.alert, &self.about) == (&other.alert, &other.about)
-    }
-
-    /// The notification that ends this active alert.
-    pub fn resolved(self) -> Alert {
-        Alert { state: AlertState::Resolved, text: format!("resolved: {}", self.text), ..self }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The facts about a node's host that the core does not know, and their consequences for the node's health.
 
-use super::alert_condition::Condition;
 use broker_core::MemoryPressure;
+use broker_core::internal::alerts::Condition;
 use broker_core::view::health::HealthProblem;
 use quorate_common::admin_types::archive::CopyStatus;
 use std::net::SocketAddr;

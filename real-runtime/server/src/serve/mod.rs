@@ -45,7 +45,7 @@ use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
 use quorate_node::node::{
     JoinBundleSource, MemberConfig, Node, SharedNode, memory_monitor, pacing, segment_monitor,
 };
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::observability::audit::AuditLog;
 use quorate_node::observability::log;
 use quorate_node::os::fd_budget::FdBudget;
@@ -278,8 +278,7 @@ async fn serve(
     refused: Option<u32>,
     signals: &mut dyn ShutdownSignal,
 ) -> Result<(), Failure> {
-    let PreparedStartup { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data } =
-        prepared;
+    let PreparedStartup { net, secret, passwords, monitoring, listeners, data } = prepared;
     let (Some(BoundListeners { mut clients, monitoring: monitoring_listeners, mut members }), Some(data)) =
         (listeners, data)
     else {
@@ -299,7 +298,7 @@ async fn serve(
     };
     node.borrow_mut().configure_access(config, configured.clone(), Box::new(apply_to_listeners));
     node.borrow_mut().set_bridges(&config.bridge, &config.limits);
-    node.borrow_mut().alert_routing().file = DestinationOptions::in_file(config);
+    node.borrow_mut().alert_inputs().file = DestinationOptions::in_file(config);
     if config.admin.await_restore {
         await_restore::start(node.clone());
     }
@@ -314,7 +313,7 @@ async fn serve(
     let guard = Rc::new(RefCell::new(monitoring));
     let (admin_socket, password_tags, activity_file, archive_file) =
         admin_api::start(&node, net, config, secret.clone(), guard.clone(), monitoring_listeners);
-    watch_alerts(node.clone(), damaged_snapshots);
+    let alert_files = admin_api::start_alerts(&node, net, config, secret.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
         let audit = AuditLog::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);
@@ -379,7 +378,7 @@ async fn serve(
     outcome.map_err(|error| run_failure(config, &error))?;
     activity_file.close().await;
     archive_file.close().await;
-    history_lock.wait().await;
+    alert_files.wait().await;
     disk.map_or(Ok(()), DiskThread::close).map_err(|error| disk_failure(config, &error))?;
     tracing::info!(
         name: "stopped", target: "node",

@@ -9,19 +9,18 @@ use super::open::{self, LoadedBroker};
 use super::{member_certificate, secret, writable};
 use quorate_admin::admin_api;
 use quorate_admin::alerts;
+use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{AclRule, Config, Listeners};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::auth::Passwords;
-use quorate_node::node::SharedNode;
 use quorate_node::os::shutdown::ShutdownSignal;
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::transport::Net;
 use quorate_node::transport::admission::ConnectionLimiter;
 use quorate_node::transport::bridge_dialer;
 use quorate_node::transport::tls::{LoadedTlsConfigs, RevocationRecord, TlsKeys};
-use quorate_node::transport::{SecureNet, SecureStream};
-use tokio::task::spawn_local;
+use quorate_node::transport::SecureNet;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.
 pub(super) enum StartupMode<'a> {
@@ -35,9 +34,6 @@ pub(super) enum StartupMode<'a> {
     },
 }
 
-/// A callback that spawns the alert task, given the node and its damaged snapshots.
-pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>, Vec<String>)>;
-
 /// The result of the read-only phase of startup: the secrets, listeners and recovered state that a
 /// node needs in order to run.
 pub(super) struct PreparedStartup<N: Net> {
@@ -45,8 +41,6 @@ pub(super) struct PreparedStartup<N: Net> {
     pub(super) secret: Secret,
     pub(super) passwords: Option<Passwords>,
     pub(super) monitoring: admin_api::TokenChecker,
-    pub(super) watch_alerts: NodeTask<N::Stream>,
-    pub(super) history_lock: alerts::HistoryLock,
     /// The listeners. `None` if the host lacks a configured address.
     pub(super) listeners: Option<BoundListeners<N::Listener>>,
     /// The recovered state. `None` if a signal interrupted startup or a node is already running.
@@ -80,11 +74,8 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     }
     let monitoring =
         admin_api::TokenChecker::read(config).map_err(|error| Failure::run(error.to_string()))?;
-    let history_lock = alerts::HistoryLock::default();
-    let watch = alerts::watch(config, keys.clone(), history_lock.clone())
+    alerts::check_destinations(config, &DestinationOptions::in_file(config))
         .map_err(|error| Failure::run(error.to_string()))?;
-    let watch_alerts: NodeTask<N::Stream> =
-        Box::new(move |node, damaged| drop(spawn_local(watch(node, damaged))));
     let admission = ConnectionLimiter::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
@@ -94,16 +85,7 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
         StartupMode::Serve(signals) => listen::bind_all(&net, config, &clients, *signals).await?,
         StartupMode::Check { .. } => listen::bind_once(&net, config, &clients).await?,
     };
-    let mut prepared = PreparedStartup {
-        net,
-        secret,
-        passwords,
-        monitoring,
-        watch_alerts,
-        history_lock,
-        listeners,
-        data: None,
-    };
+    let mut prepared = PreparedStartup { net, secret, passwords, monitoring, listeners, data: None };
     let disk = match mode {
         StartupMode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
         StartupMode::Serve(_) => FileDisk::open_lazily(&config.data),

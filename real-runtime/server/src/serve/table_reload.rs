@@ -6,7 +6,7 @@ use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{BridgeOptions, Config, bridge_configs};
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::{Node, SharedNode};
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::transport::Stream;
 use quorate_node::transport::bridge_dialer::BridgeCredentials;
 use quorate_node::util::tasks::spawn_blocking;
@@ -66,7 +66,7 @@ pub(super) async fn apply<S: Stream>(
         replace_bridges(&mut node.borrow_mut(), started, bridges, &mut warnings);
         Node::await_bridge_subscriptions(node).await;
     }
-    if applied.destinations && node.borrow_mut().alert_routing().file != destinations {
+    if applied.destinations && node.borrow_mut().alert_inputs().file != destinations {
         replace_destinations(&mut node.borrow_mut(), destinations, &mut warnings);
     }
     for warning in &warnings {
@@ -115,7 +115,7 @@ fn replace_destinations<S: Stream>(
 ) {
     let settings = node.settings();
     record(node, "alert destinations", new.len());
-    let file = &mut node.alert_routing().file;
+    let file = &mut node.alert_inputs().file;
     let changed = new.iter().filter(|options| !file.contains(options)).map(|options| options.kind().option());
     for name in changed.filter(|name| is_replicated(&settings, DESTINATION_PREFIX, name)) {
         warnings.push(format!(

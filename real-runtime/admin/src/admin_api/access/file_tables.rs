@@ -1,5 +1,5 @@
 //! Compares the bridges and alert destinations in the members' configuration files, for the alert
-//! `settings_differ`. Also collects each member's alerts and clock.
+//! `settings_differ`. Also collects each member's clock.
 
 use super::drift::node_list;
 use crate::admin_api::state::ApiServer;
@@ -10,8 +10,7 @@ use quorate_common::admin_types::to_json;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_routing::{ConfigDifference, MemberAlerts};
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::{AlertMetricsSource as _, ConfigDifference};
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,7 +34,8 @@ pub(in crate::admin_api) struct ListFileTables;
 pub(in crate::admin_api) struct ConfigFileTables {
     pub(in crate::admin_api) bridges: ConfigDigests,
     pub(in crate::admin_api) destinations: ConfigDigests,
-    alerts: MemberAlerts,
+    /// The member's Unix time in milliseconds.
+    wall_ms: Option<u64>,
 }
 
 impl MemberCall for ListFileTables {
@@ -60,32 +60,18 @@ fn list(server: &ApiServer) -> ConfigFileTables {
         (table.name.clone(), digest(to_json(&compared)))
     });
     let bridges = bridges.collect_btree();
-    let reported = Vec::from_iter(node.alert_tracker().reported_by(server.cluster.own_id()));
-    let stages = node.alert_tracker().stages();
-    let now = node.now();
-    let resolutions = node.alert_tracker().resolutions(now);
-    let holding = node.alert_tracker().holding();
-    let observed = node.alert_tracker().observed().map(|(alert, _)| alert).collect();
-    let routing = node.alert_routing();
-    let destinations = routing.file.iter().map(|options| {
+    let destinations = node.alert_inputs().file.iter().map(|options| {
         let value = match options {
             DestinationOptions::Webhook(_, url) => to_json(url),
             DestinationOptions::Email(email) => to_json(&email.to),
         };
         (options.kind().option().to_owned(), digest(value))
     });
-    let undelivered = routing.undelivered(&reported);
-    let alerts = MemberAlerts {
-        destinations: routing.in_use.clone(),
-        reported,
-        undelivered,
-        stages,
-        holding,
-        resolutions,
-        observed,
+    ConfigFileTables {
+        bridges,
+        destinations: destinations.collect_btree(),
         wall_ms: Some(clock::wall().as_millis()),
-    };
-    ConfigFileTables { bridges, destinations: destinations.collect_btree(), alerts }
+    }
 }
 
 /// Periodically compares the members' bridges and alert destinations, and stores the differences in the local
@@ -95,21 +81,14 @@ pub(super) async fn watch(server: Rc<ApiServer>) {
         sleep(COMPARISON_INTERVAL).await;
         let asked_at = Instant::now();
         let responses = server.cluster.call_all(&ListFileTables).await;
-        let clocks = responses
-            .iter()
-            .filter_map(|(node, tables)| Some((*node, tables.as_ref().ok()?.alerts.wall_ms?)));
+        let clocks =
+            responses.iter().filter_map(|(node, tables)| Some((*node, tables.as_ref().ok()?.wall_ms?)));
         let offsets = clock_offsets(&Vec::from_iter(clocks), asked_at.elapsed());
         // Federated nodes do not replicate settings, so their alert must not advise using a replicated
         // setting.
         let is_federated = server.cluster.is_federated();
         let mut node = server.cluster.node().borrow_mut();
-        node.alert_routing().clock_offsets = offsets;
-        let now = node.now();
-        // This node's own response can be older than its latest notifications.
-        let others = responses.iter().filter(|(member, _)| **member != server.cluster.own_id());
-        for tables in others.filter_map(|(_, tables)| tables.as_ref().ok()) {
-            node.alert_tracker().on_resolutions(&tables.alerts.resolutions, server.cluster.own_id(), now);
-        }
+        node.alert_inputs().clock_offsets = offsets;
         let settings = node.settings();
         let mut found = Vec::new();
         let mut compare = |kind, command, prefix, digests: fn(&ConfigFileTables) -> &ConfigDigests| {
@@ -137,10 +116,7 @@ pub(super) async fn watch(server: Rc<ApiServer>) {
         compare("alert destination", "alerts destinations", DESTINATION_PREFIX, |tables| {
             &tables.destinations
         });
-        let routing = node.alert_routing();
-        routing.differences = found;
-        routing.members =
-            responses.into_iter().map(|(node, tables)| (node, tables.ok().map(|all| all.alerts))).collect();
+        node.alert_inputs().differences = found;
     }
 }
 

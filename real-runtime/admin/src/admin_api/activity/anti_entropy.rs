@@ -1,6 +1,5 @@
 //! Pulls the changed records from the other members.
 
-use super::reporter_election::{ReporterBallot, elect};
 use super::{clock_sync, cluster_time_ms, export, import, records};
 use crate::admin_api::cluster::ClusterApi;
 use crate::admin_api::member_handlers::register;
@@ -8,7 +7,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::activity::AntiEntropyCursor;
 use futures_util::future::join_all;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::production::ProductionNet;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
@@ -40,9 +39,16 @@ struct PullActivity {
     time_ms: u64,
 }
 
+/// The result of a member's last round.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+struct RoundSummary {
+    /// The number of members that have responded to it.
+    peers: usize,
+}
+
 impl MemberCall for PullActivity {
     const NAME: &'static str = "pull_activity";
-    type Response = (AntiEntropyCursor, String, ReporterBallot);
+    type Response = (AntiEntropyCursor, String, RoundSummary);
 }
 
 /// This node's position in the records of each other member.
@@ -55,8 +61,8 @@ pub(in crate::admin_api) struct AntiEntropy {
 impl AntiEntropy {
     /// Answers the other members' requests, and pulls periodically. Never returns.
     pub(in crate::admin_api) async fn run(&self, cluster: &ClusterApi<ProductionNet>) {
-        let (node, ballot) = (cluster.node(), Rc::new(Cell::new(ReporterBallot::default())));
-        let last_ballot = ballot.clone();
+        let (node, summary) = (cluster.node(), Rc::new(Cell::new(RoundSummary::default())));
+        let last_summary = summary.clone();
         clock_sync::serve(node);
         register(node, async move |PullActivity { mut cursor, flush, time_ms }, node| {
             let now = node.borrow().now();
@@ -70,7 +76,7 @@ impl AntiEntropy {
                 FlushScope::All => records(&node).devices.flush(now_ms, true),
             }
             let page = export(&node, &mut cursor);
-            Ok((cursor, page, last_ballot.get()))
+            Ok((cursor, page, last_summary.get()))
         });
         let mut earlier_links = 0;
         let (mut earlier_peers, mut failed_rounds) = (Vec::new(), 0_u32);
@@ -79,6 +85,7 @@ impl AntiEntropy {
             let responsive = join_all(peers.iter().map(|peer| clock_sync::read(cluster, *peer))).await;
             let responsive = Vec::from_iter(responsive.into_iter().flatten());
             let (has_stepped, started_ms) = (clock_sync::synchronize(cluster), cluster_time_ms(node));
+            let started = node.borrow().now();
             // Members do not relay device records, and a lost member's last changes may have reached only
             // one. A step changes all records.
             if has_stepped || earlier_peers.iter().any(|peer| !peers.contains(peer)) {
@@ -89,18 +96,19 @@ impl AntiEntropy {
             let has_failed = responsive.len() < peers.len() || results.iter().any(Result::is_err);
             failed_rounds = if has_failed { failed_rounds.saturating_add(1) } else { 0 };
             if !(1..FAILED_ROUNDS_MAX).contains(&failed_rounds) {
-                let (rules, responses) =
-                    (records(node).silence.rule_count(), Vec::from_iter(results.into_iter().flatten()));
-                let (next, is_reporter) = elect(cluster.own_id(), rules, cluster.member_count(), &responses);
-                ballot.set(next);
+                let responses = Vec::from_iter(results.into_iter().flatten());
+                summary.set(RoundSummary { peers: responses.len() });
                 // The same holds if the others lose a member to which this node already had no link.
-                let links: usize = responses.iter().map(|ballot| ballot.peers).sum();
+                let links: usize = responses.iter().map(|summary| summary.peers).sum();
                 if links < earlier_links && peers == earlier_peers && peers.len() + 1 < cluster.member_count()
                 {
                     self.cursors.borrow_mut().clear();
                 }
                 earlier_links = links;
-                node.borrow_mut().alert_routing().silence_known_ms = is_reporter.then_some(started_ms);
+                // A minority cannot tell whether the devices publish at the other members.
+                let has_majority = 2 * (responses.len() + 1) > cluster.member_count();
+                node.borrow_mut().alert_inputs().messages_known_at =
+                    has_majority.then_some((started_ms, started));
             }
             earlier_peers = peers;
             sleep(INTERVAL).await;
@@ -130,7 +138,7 @@ impl AntiEntropy {
         cluster: &ClusterApi<ProductionNet>,
         peers: &[NodeId],
         flush: &FlushScope,
-    ) -> Vec<Result<ReporterBallot, String>> {
+    ) -> Vec<Result<RoundSummary, String>> {
         join_all(peers.iter().map(|peer| self.pull(cluster, *peer, flush))).await
     }
 
@@ -140,14 +148,14 @@ impl AntiEntropy {
         cluster: &ClusterApi<ProductionNet>,
         peer: NodeId,
         flush: &FlushScope,
-    ) -> Result<ReporterBallot, String> {
+    ) -> Result<RoundSummary, String> {
         let (mut cursor, mut has_begun) = (*self.cursors.borrow_mut().entry(peer).or_default(), false);
         loop {
             has_begun |= !cursor.has_more();
             let flush = if cursor.has_more() { FlushScope::Nothing } else { flush.clone() };
             let time_ms = cluster_time_ms(cluster.node());
             let steps = records(cluster.node()).clock.steps();
-            let (next, page, ballot) =
+            let (next, page, summary) =
                 cluster.read_one(peer, &PullActivity { cursor, flush, time_ms }).await?;
             if records(cluster.node()).clock.steps() != steps {
                 return Err(TIMES_DIFFER.to_owned());
@@ -160,7 +168,7 @@ impl AntiEntropy {
             }
             cursor = next;
             if has_begun && !cursor.has_more() {
-                return Ok(ballot);
+                return Ok(summary);
             }
         }
     }

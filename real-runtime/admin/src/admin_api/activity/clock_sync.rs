@@ -6,7 +6,7 @@ use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::ClockSample;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub(super) fn synchronize(cluster: &ClusterApi<ProductionNet>) -> bool {
         name: "cluster_time_stepped", target: "peers",
         by_ms, "stepped the time of device records and bans to the median of the members' clocks"
     );
-    if let Some(known_ms) = &mut node.borrow_mut().alert_routing().silence_known_ms {
+    if let Some((known_ms, _)) = &mut node.borrow_mut().alert_inputs().messages_known_at {
         *known_ms = known_ms.saturating_add_signed(by_ms);
     }
     true

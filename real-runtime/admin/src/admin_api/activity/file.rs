@@ -3,7 +3,7 @@
 use super::{cluster_time_ms, export, import, records};
 use broker_core::internal::activity::{AntiEntropyCursor, TABLE_BYTES_MAX};
 use quorate_common::text_file;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
 use quorate_node::util::tasks::spawn_blocking;
@@ -47,31 +47,13 @@ impl ActivityFile {
         let file = Rc::new(ActivityFile { node: node.clone(), data: data.to_owned(), saved });
         let periodic = file.clone();
         spawn_local(async move {
-            let (mut bytes, mut silent) = (0, Vec::new());
+            let mut bytes = 0;
             loop {
-                sleep(INTERVAL.mul_f64(bytes as f64 / 1e6)).await;
-                // Save a changed alert early. If a crash of all members revived a resolved alert, it would
-                // hide the topic's next silence.
-                for _ in 0..INTERVAL.as_secs() {
-                    sleep(Duration::from_secs(1)).await;
-                    if periodic.silent_topics() != silent {
-                        break;
-                    }
-                }
-                silent = periodic.silent_topics();
+                sleep(INTERVAL.mul_f64(1.0 + bytes as f64 / 1e6)).await;
                 bytes = periodic.save().await.inspect_err(warn_not_saved).unwrap_or(bytes);
             }
         });
         file
-    }
-
-    fn silent_topics(&self) -> Vec<String> {
-        let mut node = self.node.borrow_mut();
-        node.alert_tracker()
-            .active()
-            .filter(|alert| alert.alert == "topic_silent")
-            .map(|alert| alert.about)
-            .collect()
     }
 
     /// Saves the records before the node stops.

@@ -4,7 +4,6 @@
 pub(super) mod anti_entropy;
 mod clock_sync;
 pub(super) mod file;
-mod reporter_election;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -3,6 +3,7 @@
 use super::now_ms;
 use crate::admin_api::state::ApiServer;
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::{AlertScope, Condition};
 use broker_core::internal::archive::{
     ArchiveError, ArchiveRequest, ArchiveResponse, CopyProblem, CopyReport, DAY_MS, HOUR_MS, SealedUsage,
 };
@@ -11,7 +12,6 @@ use quorate_common::duration;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
 use quorate_node::node::Node;
-use quorate_node::observability::alert_tracker::{AlertScope, Condition};
 use quorate_node::production::ProductionNode;
 use quorate_recorder::export::describe_utc;
 use std::rc::Rc;

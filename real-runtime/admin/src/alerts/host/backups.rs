@@ -1,10 +1,10 @@
 //! The alerts `backup_failed` and `backup_overdue`, which follow from the files in the backup directory.
 
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::Condition;
 use futures_util::FutureExt as _;
 use quorate_common::backup_directory::{self, FAILURE_MARKER};
 use quorate_common::config::BackupSection;
-use quorate_node::observability::alert_tracker::Condition;
 use quorate_node::util::tasks::spawn_blocking;
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};

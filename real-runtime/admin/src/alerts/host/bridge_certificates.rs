@@ -2,9 +2,9 @@
 
 use super::{OUTAGE_ALERT_DELAY, certificates};
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::Condition;
 use futures_util::FutureExt as _;
 use quorate_common::config::{AlertOptions, BridgeOptions};
-use quorate_node::observability::alert_tracker::Condition;
 use quorate_node::transport::tls::bridge_expiries;
 use quorate_node::util::tasks::spawn_blocking;
 use std::sync::Arc;

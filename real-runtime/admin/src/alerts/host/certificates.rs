@@ -1,9 +1,9 @@
 //! The alert `certificate_expires`: a warning, reminders as the day nears, and a last one at expiry.
 
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::Condition;
 use quorate_common::config::AlertOptions;
 use quorate_common::escape::plain;
-use quorate_node::observability::alert_tracker::Condition;
 use quorate_node::transport::tls::{Expiry, ExpiryKind};
 use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};

@@ -17,10 +17,10 @@ pub(crate) use clocks::clock_offsets;
 use super::rules::OUTAGE_ALERT_DELAY;
 use broker_core::MemoryPressure;
 use broker_core::ids::NodeId;
+use broker_core::internal::alerts::{AlertScope, Condition};
 use broker_core::view::health::HealthProblem;
 use broker_core::view::{LATENCY_BOUNDS_US, LatencyHistogram};
 use quorate_common::config::AlertOptions;
-use quorate_node::observability::alert_tracker::{AlertScope, Condition};
 use quorate_node::observability::host_state::HostState;
 use quorate_node::transport::rebinding;
 use quorate_node::transport::tls::{CertificateExpiries, Expiry, ExpiryKind};
@@ -98,11 +98,7 @@ impl HostObservations {
         for (node, offset_s) in &self.clock_offsets {
             let condition =
                 Condition::new("clock_differs", format!("node {node}"), clocks::describe(*node, *offset_s));
-            conditions.push(Condition {
-                delay: OUTAGE_ALERT_DELAY,
-                scope: AlertScope::Comparison,
-                ..condition
-            });
+            conditions.push(Condition { delay: OUTAGE_ALERT_DELAY, scope: AlertScope::Cluster, ..condition });
         }
         conditions
     }

@@ -65,20 +65,22 @@ impl WebhookFormat {
     /// The request that reports `alert` at the time `now`.
     pub(super) fn request(self, alert: &Alert, origin: &AlertSender, now: SystemTime) -> Request {
         let (title, text) = (origin.title(alert), plain(&alert.text));
+        let link = alert.link.as_ref().map(|link| format!("\n{link}")).unwrap_or_default();
         match self {
             WebhookFormat::Generic => Request::json(&generic(alert, origin)),
-            WebhookFormat::Slack => Request::json(&slack(&format!("{title}\n{text}"))),
-            WebhookFormat::Discord => Request::json(&discord(&format!("{title}\n{text}"))),
-            WebhookFormat::Teams => Request::json(&teams(&title, &text, alert.state)),
-            WebhookFormat::Ntfy => ntfy(title, &text, alert.state),
+            WebhookFormat::Slack => Request::json(&slack(&format!("{title}\n{text}{link}"))),
+            WebhookFormat::Discord => Request::json(&discord(&format!("{title}\n{text}"), &link)),
+            WebhookFormat::Teams => Request::json(&teams(&title, &format!("{text}{link}"), alert.state)),
+            WebhookFormat::Ntfy => ntfy(title, &format!("{text}{link}"), alert.state),
             WebhookFormat::Alertmanager => Request::json(&alertmanager(alert, origin, now)),
         }
     }
 }
 
 fn generic(alert: &Alert, origin: &AlertSender) -> Value {
-    // Chat services display only the `text` field, so the sender is repeated there.
-    let mut body = to_json(&Alert { text: format!("{origin}: {}", alert.text), ..alert.clone() });
+    // Chat services display only the `text` field, so the sender and the link are repeated there.
+    let link = alert.link.as_ref().map(|link| format!(" {link}")).unwrap_or_default();
+    let mut body = to_json(&Alert { text: format!("{origin}: {}{link}", alert.text), ..alert.clone() });
     body["sender"] = origin.to_string().into();
     body
 }
@@ -98,7 +100,9 @@ fn slack(text: &str) -> Value {
     })
 }
 
-fn discord(text: &str) -> Value {
+/// An escape would break the `link`, so it follows the text whole, or is left out.
+fn discord(text: &str, link: &str) -> Value {
+    let link = if link.len() <= DISCORD_BYTES_MAX / 2 { link } else { "" };
     let escape = |character| match character {
         '\\' | '*' | '_' | '~' | '`' | '|' | '<' | '>' | '[' | ']' | '@' | '#' | ':' => {
             format!("\\{character}")
@@ -106,7 +110,7 @@ fn discord(text: &str) -> Value {
         other => other.to_string(),
     };
     json!({
-        "content": fit(text, DISCORD_BYTES_MAX, escape),
+        "content": fit(text, DISCORD_BYTES_MAX - link.len(), escape) + link,
         "allowed_mentions": { "parse": [] },
         "flags": DISCORD_SUPPRESS_EMBEDS,
     })
@@ -170,9 +174,13 @@ fn alertmanager(alert: &Alert, origin: &AlertSender, now: SystemTime) -> Value {
     // Alertmanager rejects an alert that ends before it starts, as after a step of the clock.
     let start = now.min(SystemTime::UNIX_EPOCH + Duration::from_millis(alert.since_ms));
     let end = if alert.state == AlertState::Active { now + ALERTMANAGER_LIFETIME } else { now };
+    let mut annotations = json!({ "summary": origin.title(alert), "description": plain(&alert.text) });
+    if let Some(link) = &alert.link {
+        annotations["link"] = link.as_str().into();
+    }
     json!([{
         "labels": labels,
-        "annotations": { "summary": origin.title(alert), "description": plain(&alert.text) },
+        "annotations": annotations,
         "startsAt": rfc3339(start),
         "endsAt": rfc3339(end),
     }])
@@ -198,7 +206,8 @@ mod tests {
 
     fn request(format: WebhookFormat, text: &str, state: AlertState) -> Request {
         let (alert, about) = ("node_down".to_owned(), "node 2".to_owned());
-        let alert = Alert { alert, about, state, text: text.to_owned(), since_ms: 1_000 };
+        let alert =
+            Alert { alert, about, state, text: text.to_owned(), since_ms: 1_000, occurrence: 1, link: None };
         let origin = AlertSender { member: Some(("lab".to_owned(), 1)), host: None };
         format.request(&alert, &origin, SystemTime::UNIX_EPOCH + Duration::from_secs(60))
     }

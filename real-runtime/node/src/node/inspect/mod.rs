@@ -8,8 +8,7 @@ use super::{Node, SharedNode, segment_monitor};
 use crate::access::definitions::{self, EffectiveDefinition};
 use crate::access::monitoring;
 use crate::observability::alert_history::AlertHistory;
-use crate::observability::alert_routing::AlertRouting;
-use crate::observability::alert_tracker::{AlertMetricsSource, AlertTracker};
+use crate::observability::alert_source::{AlertInputs, AlertMetricsSource, to_alert};
 use crate::observability::host_state::HostState;
 use crate::observability::log::{LogLine, recent};
 use crate::observability::node_metrics::NodeMetrics;
@@ -19,6 +18,7 @@ use crate::util::clock;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{ActivityTracker, Diagnostics, SilenceDetector};
 use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::alerts::Alerter;
 use broker_core::internal::backlog::SegmentFiles;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
@@ -43,9 +43,9 @@ pub(super) struct AdminApiState {
     listeners: Vec<String>,
     traces: TraceBuffers,
     host: HostState,
-    alerts: AlertTracker,
+    alerter: Option<Alerter>,
     alert_history: AlertHistory,
-    alert_routing: AlertRouting,
+    alert_inputs: AlertInputs,
 }
 
 impl<S: Stream> Node<S> {
@@ -214,12 +214,13 @@ impl<S: Stream> Node<S> {
             report: Some(report.into()),
             shards: view.shards,
             health: Some(health),
-            alerts: self.active_alerts(),
+            alerts: self.active_alerts().map(VerbatimJson::from).collect(),
         }
     }
 
-    fn active_alerts(&self) -> Vec<VerbatimJson<Alert>> {
-        self.inspect_state.alerts.active().map(VerbatimJson::from).collect()
+    /// The firing alerts that this node shows.
+    pub fn active_alerts(&self) -> impl Iterator<Item = Alert> {
+        self.inspect_state.alerter.iter().flat_map(Alerter::active).map(to_alert)
     }
 
     /// The current time on the core's clock.
@@ -314,20 +315,20 @@ impl<S: Stream> AlertMetricsSource for Node<S> {
         Some(&mut self.activity()?.silence)
     }
 
-    fn alert_tracker(&mut self) -> &mut AlertTracker {
-        &mut self.inspect_state.alerts
+    fn alerter(&mut self) -> &mut Option<Alerter> {
+        &mut self.inspect_state.alerter
     }
 
     fn alert_history(&mut self) -> &mut AlertHistory {
         &mut self.inspect_state.alert_history
     }
 
-    fn alert_routing(&mut self) -> &mut AlertRouting {
-        &mut self.inspect_state.alert_routing
+    fn alert_inputs(&mut self) -> &mut AlertInputs {
+        &mut self.inspect_state.alert_inputs
     }
 
     fn alert_destinations(&self) -> Vec<EffectiveDefinition<DestinationOptions>> {
-        definitions::destinations(&self.inspect_state.alert_routing.file, &self.settings())
+        definitions::destinations(&self.inspect_state.alert_inputs.file, &self.settings())
     }
 
     fn announce(&mut self, topic: &str, text: String) {

@@ -7,7 +7,7 @@ use crate::admin_api::v1::member::alert_history::{ListAlertRecords, newest_first
 use crate::alerts::{AlertTestReport, test_destinations};
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::admin_types::v1::{List, PageQuery};
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 

@@ -2,7 +2,7 @@
 
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_node::node::member_calls::MemberCall;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::production::ProductionNode;
 use quorate_node::queries::page::{Pager, PartialPage};
 use quorate_node::queries::search::SearchTerm;

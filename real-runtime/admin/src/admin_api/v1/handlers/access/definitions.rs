@@ -22,7 +22,7 @@ use quorate_common::config::definitions::{
 use quorate_common::config::{bridge_configs, is_valid_name};
 use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::Node;
-use quorate_node::observability::alert_tracker::AlertMetricsSource as _;
+use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::SearchTerm;
 use quorate_node::queries::sessions::deleted_sessions;

@@ -6,6 +6,7 @@ use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
+use crate::alerts::silent_topics;
 use broker_core::TopicName;
 use broker_core::internal::activity::{RULES_MAX, SilenceRule};
 use quorate_common::admin_types::to_json;
@@ -25,8 +26,9 @@ pub(in crate::admin_api::v1) async fn list_rules(
     (): (),
 ) -> Result<Json<List<SilenceRuleStatus>>, ApiError> {
     let is_complete = call.server.activity.refresh(call.cluster(), FlushScope::Nothing).await;
+    let now_ms = cluster_time_ms(call.node());
+    let active = silent_topics(&mut *call.node().borrow_mut(), now_ms);
     let silence = &records(call.node()).silence;
-    let active: Vec<String> = silence.silent_topics().map(str::to_owned).collect();
     let rules = silence.rules().map(|(rule, topics)| {
         let filter = rule.filter.as_str().to_owned();
         let matches = |name: &&String| {
