@@ -42,7 +42,7 @@ const NEVER: [&str; 21] = [
 
 /// Whether the scenario family needs more than the stand-in's single broker. It does if that broker may lose
 /// its data or is backed up, if nodes shed or throttle load separately, if messages are annotated or
-/// archived, or if other nodes must lead in the end.
+/// archived, if nodes exchange alerts, or if other nodes must lead in the end.
 fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led
@@ -60,6 +60,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                     | FaultKind::AnnotateMessages { .. }
                     | FaultKind::Configure { .. }
                     | FaultKind::Archive { .. }
+                    | FaultKind::Alert { .. }
             )
         })
 }

@@ -1,7 +1,7 @@
 //! The events that the broker's simulation schedules, and the simulation context that queues them.
 
 use crate::history::{ClientIndex, EventKind};
-use crate::scenario::StepId;
+use crate::scenario::{AlertDestination, StepId};
 use crate::time;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -23,6 +23,23 @@ pub(crate) enum SimEvent {
     QuiescenceCheck,
     /// Scheduled for a process, so that it waits during a pause and ends with the process.
     Archive(ArchiveWake),
+    /// Scheduled for a process, like `Archive`.
+    Alert(AlertWake),
+    /// Records the facts by which the alerts are judged.
+    AlertSample,
+}
+
+/// An event of the alerts' driver at one node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AlertWake {
+    /// A second of the alerts' time has passed.
+    Tick,
+    /// The disk finishes a save.
+    Saved,
+    /// A notification reaches its destination.
+    Arrival(AlertDestination),
+    /// The attempt ends, with whether it has succeeded.
+    Reply(AlertDestination, bool),
 }
 
 /// An event of the archive's driver at one node.

@@ -9,6 +9,7 @@
 //! reasons.
 
 mod admin;
+mod alerts;
 mod archive;
 mod backup;
 mod bridge;
@@ -19,6 +20,7 @@ mod socket;
 mod state_violation;
 
 pub use admin::AdminEvent;
+pub use alerts::{AlertEvent, AlertFact, AlertNotification};
 pub use archive::{
     ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, FileClaim, RowChange,
 };
@@ -264,6 +266,8 @@ pub enum EventKind {
     Sockets(BTreeMap<ConnId, SocketTimes>),
     /// A command for the archive, its result, or an event in a node's store.
     Archive(Box<ArchiveEvent>),
+    /// A notification of an alert, or a change of the facts by which it is judged.
+    Alert(AlertEvent),
 }
 
 /// The party that closed a connection.

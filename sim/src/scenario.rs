@@ -6,6 +6,7 @@
 //! waits for a removed step never runs.
 
 mod admin;
+mod alerts;
 mod archive;
 mod client;
 mod derived;
@@ -15,6 +16,7 @@ mod sites;
 mod step;
 
 pub use admin::{BridgeCommand, OperatorCommand};
+pub use alerts::{ALERT_DEADLINE_S, ALERT_SECOND, AlertDestination, AlertFault, AlertSubject};
 pub use archive::{ArchiveCommand, StoreFault};
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{

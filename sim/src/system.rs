@@ -1,6 +1,7 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
 mod admin;
+mod alerts;
 mod archive;
 mod backup;
 mod bridges;
@@ -59,6 +60,7 @@ pub(crate) struct BrokerSystem<'a> {
     sites: Option<BridgedSites<'a>>,
     bridges: bridges::BridgeDriver,
     archive: archive::ArchiveDriver,
+    alerts: alerts::AlertDriver,
     operator: SimOperator,
     settings: settings::SettingsOracle,
     pub(crate) backup: BackupState,
@@ -85,6 +87,7 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn begin(&mut self, world: &mut World<Self>) {
         self.clients.begin(&mut world.context);
+        self.alerts.begin(&mut world.context);
     }
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), ExitReason> {
@@ -119,6 +122,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {
         self.configure_bridges(node);
         self.start_archive(world, node);
+        self.start_alerts(world, node);
         self.with_process(world, node, Process::schedule_turn);
         self.observe_start(world, node);
     }
@@ -130,6 +134,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.observe_stop(node);
         self.bridges.on_stopped(node);
         self.archive.on_stopped(node);
+        self.alerts.on_stopped(node);
         self.monitors.iter_mut().for_each(StateMonitor::on_topology_change);
         self.view.metadata_versions.remove(&self.id(node));
     }
@@ -171,13 +176,17 @@ impl<'a> System for BrokerSystem<'a> {
                 let is_settled = self.run_final_exports(world)
                     && self.view.is_settled(self.scenario)
                     && self.backup.command.is_none()
+                    && self.alerts.is_settled(world.context.core_now())
                     && self.have_settings_converged()
                     && self.are_bridges_settled();
                 if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {
                     world.end_run();
                 }
             }
-            SimEvent::Node(_) | SimEvent::Archive(_) => unreachable!("{event:?} is scheduled for a process"),
+            SimEvent::AlertSample => self.alerts.sample(&mut world.context),
+            SimEvent::Node(_) | SimEvent::Archive(_) | SimEvent::Alert(_) => {
+                unreachable!("{event:?} is scheduled for a process")
+            }
         }
     }
 
@@ -188,12 +197,13 @@ impl<'a> System for BrokerSystem<'a> {
         event: SimEvent,
     ) -> Result<(), ExitReason> {
         self.archive.handle_stops(&mut world.context);
-        if let SimEvent::Archive(wake) = event {
-            self.on_archive_wake(world, node, wake);
-            return Ok(());
+        match event {
+            SimEvent::Node(event) => return self.step(world, node, event),
+            SimEvent::Archive(wake) => self.on_archive_wake(world, node, wake),
+            SimEvent::Alert(wake) => self.on_alert_wake(world, node, wake),
+            _ => unreachable!("{event:?} is not scheduled for a process"),
         }
-        let SimEvent::Node(event) = event else { unreachable!("{event:?} is not scheduled for a process") };
-        self.step(world, node, event)
+        Ok(())
     }
 
     fn on_clock_change(&mut self, world: &mut World<Self>, node: Node) {
@@ -206,6 +216,9 @@ impl<'a> System for BrokerSystem<'a> {
             return;
         }
         let (peer, own) = (self.id(peer), self.id(node));
+        if matches!(&event, PeerEvent::Message(frame) if self.on_alert_frame(world, node, peer, frame)) {
+            return;
+        }
         match (&event, &mut self.clients.meter) {
             (PeerEvent::Message(frame), Some(meter)) => {
                 meter.on_frame(world.context.core_now(), peer, own, frame);
@@ -285,6 +298,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.on_node_fault(world, id, kind, phase);
         self.on_fault_for_backup(world, id, kind, phase);
         self.on_fault_for_archive(world, id, kind, phase);
+        self.alerts.on_fault(&mut world.context, id, kind, phase);
         if self.operator.on_fault(kind, phase) {
             self.send_operator_request(world);
         }
@@ -298,6 +312,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.clients.reseed(seed);
         self.hooks.reseed(seed);
         self.archive.reseed(seed);
+        self.alerts.reseed(seed);
     }
 }
 
@@ -327,6 +342,7 @@ impl<'a> BrokerSystem<'a> {
             sites: scenario.sites(),
             bridges: bridges::BridgeDriver::default(),
             archive: archive::ArchiveDriver::new(scenario),
+            alerts: alerts::AlertDriver::new(scenario),
             operator: SimOperator::default(),
             settings: settings::SettingsOracle::default(),
             backup: BackupState::default(),

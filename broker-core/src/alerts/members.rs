@@ -27,7 +27,7 @@ pub(super) struct MemberReport {
     pub(super) digest: u64,
     /// The [`key_hash`] of each condition that it observes, even if the condition's delay has not passed.
     pub(super) holding: BTreeSet<u64>,
-    /// The IDs of its channels, each with whether its attempts keep failing.
+    /// The IDs of its channels, each with whether it cannot notify that channel now.
     pub(super) channels: BTreeMap<String, bool>,
 }
 

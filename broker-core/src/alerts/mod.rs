@@ -170,12 +170,13 @@ impl Alerter {
         let Alerter { clock, table, members, lifecycle, sender, storage, .. } = self;
         if !is_passive {
             lifecycle.resolve(clock, table, members);
-            sender.claim(clock, table, members, lifecycle);
+            sender.select(clock, table, members, lifecycle);
+        } else {
+            sender.deselect();
         }
+        sender.claim(clock, table, members);
         let is_changed = storage.advance(clock, table, &mut outputs);
-        if !is_passive {
-            sender.start_attempts(clock, table, storage.published(), members, lifecycle, &mut outputs);
-        }
+        sender.start_attempts(clock, table, storage.published(), members, lifecycle, &mut outputs);
         let is_due = clock.now >= self.heartbeat_at;
         if is_changed || is_due {
             self.broadcast(&mut outputs);
@@ -222,7 +223,7 @@ impl Alerter {
             stored_claims: table.last_claims.clone(),
             digest,
             holding: self.lifecycle.holding(),
-            channels: self.sender.channel_states(),
+            channels: self.sender.channel_states(self.is_passive()),
             ..MemberReport::default()
         };
         let reports = self.members.publish(&self.clock, own);

@@ -112,19 +112,32 @@ impl Sender {
         self.channels.iter().map(|state| state.channel.id.as_str())
     }
 
-    pub(super) fn channel_states(&self) -> BTreeMap<String, bool> {
-        self.channels.iter().map(|state| (state.channel.id.clone(), state.is_failing)).collect_btree()
+    /// See [`MemberReport::channels`](super::members::MemberReport::channels).
+    pub(super) fn channel_states(&self, is_passive: bool) -> BTreeMap<String, bool> {
+        self.channels
+            .iter()
+            .map(|state| (state.channel.id.clone(), state.is_failing || is_passive))
+            .collect_btree()
     }
 
-    /// Claims the notifications that this node must send, and ends all other claims that cannot have an attempt.
-    pub(super) fn claim(
+    /// Selects the notifications that this node must send.
+    pub(super) fn select(
         &mut self,
         clock: &AlertClock,
-        table: &mut AlertTable,
+        table: &AlertTable,
         members: &Members,
         lifecycle: &Lifecycle,
     ) {
         self.channels.iter_mut().for_each(|state| state.select(clock, table, members, lifecycle));
+    }
+
+    /// Leaves all notifications to the other members.
+    pub(super) fn deselect(&mut self) {
+        self.channels.iter_mut().for_each(|state| state.claimed.clear());
+    }
+
+    /// Claims the selected notifications, and ends all other claims that cannot have an attempt.
+    pub(super) fn claim(&mut self, clock: &AlertClock, table: &mut AlertTable, members: &Members) {
         // The clock keeps the numbers rising if the stored table is lost.
         let number = clock.wall_ms.max(table.last_claims.get(&members.own).map_or(1, |last| last + 1));
         let has_majority = members.has_majority();

@@ -32,7 +32,7 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(300, 5_000));
-    // Six scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // Seven scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
         [
@@ -42,6 +42,7 @@ fn cluster() {
             "lost-gateway",
             "latency-budget",
             "archived-readings",
+            "alert-handover",
         ]
         .contains(&task.family.name)
             && !task.regression
@@ -85,6 +86,12 @@ fn recorded_readings() {
 fn archived_readings() {
     let family = families::find("archived-readings").expect("the family exists");
     run("archived readings", &campaign::tasks(0, short_or_full(500, 2_000), Some(family)));
+}
+
+#[test]
+fn alert_handover() {
+    let family = families::find("alert-handover").expect("the family exists");
+    run("alert handover", &campaign::tasks(0, short_or_full(200, 2_000), Some(family)));
 }
 
 #[test]

@@ -133,6 +133,7 @@ impl fmt::Display for EventKind {
             EventKind::Bridge(event) => event.fmt(f),
             EventKind::Admin(event) => event.fmt(f),
             EventKind::Archive(event) => event.fmt(f),
+            EventKind::Alert(event) => event.fmt(f),
             EventKind::DiskSpace { node, bytes } => {
                 write!(f, "node {node} has at least {bytes} bytes of disk space for new messages")
             }

@@ -37,6 +37,11 @@ impl Scenario {
             && self.faults_that_happen().any(|fault| matches!(fault.kind, FaultKind::Archive { .. }))
     }
 
+    /// Whether the nodes of the first site run the alerts.
+    pub(crate) fn has_alerts(&self) -> bool {
+        self.faults_that_happen().any(|fault| matches!(fault.kind, FaultKind::Alert { .. }))
+    }
+
     pub(crate) fn has_archive_at(&self, node: NodeId) -> bool {
         self.has_archive() && self.site_of(node) == 0
     }

@@ -10,6 +10,7 @@ mod targets;
 mod tests;
 
 use super::admin::{BridgeCommand, OperatorCommand};
+use super::alerts::AlertFault;
 use super::archive::{ArchiveCommand, StoreFault};
 use super::options::BrokerOption;
 use crate::history::{ClientIndex, FaultId, QoS};
@@ -537,5 +538,13 @@ pub enum FaultKind {
         node: NodeId,
         /// The fault.
         fault: StoreFault,
+    },
+    /// A node observes the condition of an alert, or its destinations fail. Only a scenario with this fault has
+    /// alerts, at the nodes of its first site.
+    Alert {
+        /// The node.
+        node: NodeId,
+        /// The condition or the failure.
+        fault: AlertFault,
     },
 }

@@ -9,6 +9,7 @@
 mod acknowledged_drops;
 mod acknowledgements;
 mod admin;
+mod alerts;
 mod archive;
 mod backpressure;
 pub(crate) mod backup;
@@ -243,12 +244,14 @@ pub const ALL: &[Checker] = &[
     archive::DELETIONS_ARE_EXACT,
     archive::GAPS_ARE_NECESSARY,
     archive::ARCHIVE_RECOVERS,
+    alerts::ALERT_STATE_SHOWN,
+    alerts::ALERTS_HAVE_CAUSES,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
 /// state and of the archive apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
-const ACROSS_BRIDGES: [u8; 27] = [
+const ACROSS_BRIDGES: [u8; 29] = [
     delivery::NO_ACKNOWLEDGED_LOSS.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -276,6 +279,8 @@ const ACROSS_BRIDGES: [u8; 27] = [
     bridges::BRIDGE_STATE.number,
     bridges::retained::BRIDGE_RETAINED.number,
     outcomes::END_TO_END_OUTCOMES.number,
+    alerts::ALERT_STATE_SHOWN.number,
+    alerts::ALERTS_HAVE_CAUSES.number,
 ];
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers. Counts in `coverage` how many

@@ -36,7 +36,7 @@ const ELECTION: Duration = Duration::from_secs(5);
 pub struct FaultTimeline<'a> {
     pub(super) scenario: &'a Scenario,
     /// The faults, each with the time during which it was active. Administrative commands, changes of the
-    /// settings and the archive's faults are omitted, because they must not disturb anything but their targets.
+    /// settings, and the faults of the archive and the alerts are omitted, because they must disturb nothing else.
     pub windows: Vec<FaultWindow<'a>>,
     pub(crate) admin: AdminLog<'a>,
     /// When nodes went down, in order.
@@ -150,6 +150,7 @@ impl<'a> FaultTimeline<'a> {
                                 | FaultKind::Admin { .. }
                                 | FaultKind::Archive { .. }
                                 | FaultKind::ArchiveStore { .. }
+                                | FaultKind::Alert { .. }
                                 | FaultKind::ChangeSettings { .. }
                         )
                     {

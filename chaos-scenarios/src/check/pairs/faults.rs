@@ -111,6 +111,7 @@ fn class(run: &RunEvidence<'_>, kind: &FaultKind) -> Option<&'static str> {
         | F::ChangeSettings { .. }
         | F::Admin { .. }
         | F::Archive { .. }
+        | F::Alert { .. }
         | F::AnnotateMessages { .. }
         | F::Configure { .. }
         | F::Mqtt31 { .. }

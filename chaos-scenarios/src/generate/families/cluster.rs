@@ -1,5 +1,6 @@
 //! Families for clusters.
 
+mod alert_handover;
 mod archived_readings;
 mod backup;
 mod bounds;
@@ -116,15 +117,16 @@ pub fn all() -> &'static [ScenarioFamily] {
             .chain(portable)
             .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY, lost_gateway::FAMILY])
             .chain([latency_budget::FAMILY, DENSE_SWARM, DENSE_GUIDED_SWARM, archived_readings::FAMILY])
+            .chain([alert_handover::FAMILY])
             .collect()
     });
     &FAMILIES
 }
 
-/// The families that share the odd seeds: all except the two swarms and the last eight,
+/// The families that share the odd seeds: all except the two swarms and the last nine,
 /// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 8]
+    &all()[2..all().len() - 9]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -139,8 +141,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 /// finds failures sooner, because a targeted family seldom finds a bug that its first run missed. The
 /// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
 /// swarms. The dense swarms take about three seeds in ten, from the guided swarm and from the later rounds
-/// of the targeted families. The family for the latency budget takes one seed in 200, and the one for the
-/// archive one in 50, unless a dense swarm has it.
+/// of the targeted families. The family for the latency budget takes one seed in 200, and those for the
+/// archive and the alerts one in 50, unless a dense swarm has it.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
@@ -167,6 +169,9 @@ pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     }
     if seed % 50 == 38 && seed >= 150 {
         return &archived_readings::FAMILY;
+    }
+    if seed % 50 == 34 && seed >= 150 {
+        return &alert_handover::FAMILY;
     }
     let (round, index) = (seed / 2 / named().len() as u64, seed / 2 % named().len() as u64);
     let dense_thirds = match round {

@@ -5,6 +5,7 @@
 //! A *base scenario* has a few clients with random workloads, and timed faults. Each seed adds a random
 //! set of *traits* to it, and ends with probes that read the broker's state.
 
+pub(crate) mod alerts;
 pub(crate) mod archive;
 pub(crate) mod by_architecture;
 mod clients;

@@ -13,8 +13,8 @@ use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientIndex, FaultId, QoS, Version};
 use sim::scenario::{
-    BridgeCommand, BrokerOption, BuggifyPoint, ClientSpec, Direction, Fault, FaultKind, OperatorCommand,
-    RandomRange, Scenario, Threshold,
+    AlertFault, BridgeCommand, BrokerOption, BuggifyPoint, ClientSpec, Direction, Fault, FaultKind,
+    OperatorCommand, RandomRange, Scenario, Threshold,
 };
 use std::collections::BTreeSet;
 
@@ -422,6 +422,10 @@ pub(super) fn visit_kind(fields: &mut TableVisitor<'_>, kind: &mut FaultKind, ta
             visit_node(fields, node, targets);
             archive::visit_store_fault(fields, fault);
         }
+        FaultKind::Alert { node, fault } => {
+            visit_node(fields, node, targets);
+            visit_alert_fault(fields, fault);
+        }
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
             visit_client(fields, client, targets);
@@ -483,6 +487,24 @@ fn visit_command(fields: &mut TableVisitor<'_>, command: &mut OperatorCommand, c
         }
         OperatorCommand::DeleteRetained(topic) => fields.required("topic", topic, &TextCodec::Topic),
         other => other.client_mut().into_iter().for_each(|it| fields.required("client", it, &clients)),
+    }
+}
+
+fn visit_alert_fault(fields: &mut TableVisitor<'_>, fault: &mut AlertFault) {
+    let faults = [
+        ("condition", AlertFault::Cause { subject: None, is_permanent: false }),
+        ("destination-down", AlertFault::DestinationDown),
+        ("destination-slow", AlertFault::DestinationSlow { extra_ms: 0 }),
+        ("lost-reply", AlertFault::LostReply),
+    ];
+    fields.variant("fault", fault, &faults);
+    match fault {
+        AlertFault::Cause { subject, is_permanent } => {
+            fields.optional("shared", subject, None, &OptionalCodec(COUNT.at_most(u8::MAX.into())));
+            fields.optional("permanent", is_permanent, false, &BoolCodec);
+        }
+        AlertFault::DestinationSlow { extra_ms } => fields.optional("delay", extra_ms, 1_000, &MILLIS),
+        _ => {}
     }
 }
 

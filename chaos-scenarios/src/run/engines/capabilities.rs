@@ -75,6 +75,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Admin { .. }
         | FaultKind::Archive { .. }
         | FaultKind::ArchiveStore { .. }
+        | FaultKind::Alert { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -119,6 +119,7 @@ impl FaultKind {
             | FaultKind::Admin { .. }
             | FaultKind::Archive { .. }
             | FaultKind::ArchiveStore { .. }
+            | FaultKind::Alert { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. }
             | FaultKind::AdministerBridges { .. }

@@ -21,6 +21,7 @@ use super::row::{FaultFlags, FaultInfo, NodeField as _, fault_table};
 use super::{Direction, FaultKind};
 use crate::history::{ClientIndex, QoS};
 use crate::scenario::admin::{BridgeCommand, OperatorCommand};
+use crate::scenario::alerts::AlertFault;
 use crate::scenario::archive::{ArchiveCommand, StoreFault};
 use crate::scenario::options::BrokerOption;
 use broker_core::FeatureLevel;
@@ -472,6 +473,14 @@ fault_table! {
         keyword: "archive-store",
         name: "archive store fault",
         about: "the store of a node's copy of the archive is slow, full, failing or damaged",
+        node: node,
+    }
+
+    // Alerts.
+    Alert { node: NODE, fault: AlertFault::DestinationDown } => {
+        keyword: "alert",
+        name: "alert condition or failure",
+        about: "a node observes the condition of an alert, or its destinations fail",
         node: node,
     }
 }

@@ -261,7 +261,7 @@ impl ImpairmentCollector<'_, '_> {
             | FaultKind::BridgeRules { .. } | FaultKind::AdministerBridges { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::Admin { .. }
-            | FaultKind::Archive { .. } | FaultKind::ArchiveStore { .. }
+            | FaultKind::Archive { .. } | FaultKind::ArchiveStore { .. } | FaultKind::Alert { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
             FaultKind::Pause { node } => self.add(ImpairmentTarget::Node(node), ImpairmentKind::Silent, from, until),

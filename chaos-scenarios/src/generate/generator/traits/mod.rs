@@ -8,6 +8,7 @@
 //! founding | base workloads and faults | idle period | fault-free period | probes | heal
 //! ```
 
+mod alerts;
 mod archive;
 mod backup;
 mod bridge;
@@ -127,6 +128,7 @@ const TRAITS: &[SwarmFeature] = &[
     ("damaged segments", 4, 90, sizes::damaged_segments),
     ("damage behind a snapshot", 2, 1, sizes::damage_behind_a_snapshot),
     ("archive", NEVER, 40, archive::archive),
+    ("alerts", NEVER, 35, alerts::alerts),
     ("access rules", NEVER, 33, limits::access_rules),
     ("wide subscriptions", NEVER, 85, options::wide_subscriptions),
     ("upgraded QoS 0", NEVER, 35, options::upgraded_qos0),
