@@ -115,9 +115,10 @@ pub(super) fn sample(world: &OperationsRun) -> Vec<(String, CauseCertainty)> {
     for (topic, (latest, acknowledged)) in &traffic.topics {
         // The last messages at a lost node may not have been copied.
         let unknown_ms = if world.stable_ms() < SETTLE_MS + SILENCE_MS { 6_000 } else { 500 };
-        // Without a retained message, a node that has restarted may have no trace of the topic.
+        // A node that has restarted waits for the pause. Without a retained message, it may not know the topic.
         let knows_topic = |node: &usize| {
-            !traffic.cleared.contains(topic) || topology.hosts[*node].started_at < *acknowledged
+            let started_at = topology.hosts[*node].started_at;
+            started_at < *acknowledged || (!traffic.cleared.contains(topic) && started_at + SILENCE_MS < now)
         };
         add(
             &format!("topic_silent {topic}"),

@@ -1,47 +1,32 @@
 //! Compares the notifications that the webhooks receive with the causes of the alerts.
+//!
+//! This judges the rules and the runtime. The general campaign judges the hand-over between the members.
 
 use super::alert_causes::{self, CauseCertainty};
 use super::cases::InvariantCase;
 use super::client::{get, items};
 use super::files::RELAY;
+use super::host::{CLOCK_STEP_MS, EPOCH_MS};
 use super::webhook::{self, FILE, FLAKY, STEADY, TEMPORARY, WebhookPost};
 use super::world::{NodeStateAtStart, OperationsRun, pause};
+use sim::scenario::ALERT_DEADLINE_S;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 const SAMPLE_MS: u64 = 500;
-/// A node evaluates its rules every 5 s, and then needs a blocking thread.
-const EVALUATION_MS: u64 = 7_000;
-/// The time in which the members notice a change of the topology.
-const DETECTION_MS: u64 = 6_000;
-/// The time in which a restarted node resolves the alerts of its previous process.
-const INHERITED_MS: u64 = 30_000;
-/// The time after which a member reports a difference that the usual reporter cannot see.
-const ADOPTION_MS: u64 = 20_000;
-/// The time in which restarted nodes find the watched topics among the retained messages.
-const RETAINED_SCAN_MS: u64 = 20_000;
-/// The time for which one notification can wait behind others.
-const QUEUE_MS: u64 = 4_000;
+/// The guaranteed time within which a destination shows the state of an alert.
+const DEADLINE_MS: u64 = 1_000 * ALERT_DEADLINE_S as u64;
+/// The documented time within which a node notices a cause or its end, and reports a new alert, after the last fault.
+const NOTICE_MS: u64 = 25_000;
+/// The documented time for which a member must be connected to know that it has a majority.
+const CONNECTED_MS: u64 = 8_000;
 
-/// The documented timing of an alert.
-struct AlertTiming {
-    /// How old a node's knowledge of the cause can be.
-    lag: u64,
-    /// How long the cause must hold before the alert fires.
-    fire: u64,
-    /// How long the cause must be absent before the alert is resolved.
-    resolve: u64,
-}
-
-fn timing(alert: &str) -> AlertTiming {
-    let (lag, fire, resolve) = match alert.split(' ').next() {
-        Some("node_down" | "no_quorum") => (1_000, 10_000, 10_000),
-        Some("settings_differ" | "clock_differs") => (6_000, 10_000, 10_000),
-        Some("topic_silent") => (5_000, 0, 0),
-        Some("session_stuck") => (11_000, 0, 15_000),
-        _ => (1_000, 0, 10_000),
-    };
-    AlertTiming { lag, fire, resolve }
+/// The documented time for which a cause must hold before its alert fires.
+fn delay_ms(alert: &str) -> u64 {
+    match alert.split(' ').next() {
+        Some("node_down" | "no_quorum" | "settings_differ" | "clock_differs") => 10_000,
+        _ => 0,
+    }
 }
 
 struct AlertChecker {
@@ -50,6 +35,10 @@ struct AlertChecker {
     causes: BTreeMap<String, Vec<(u64, CauseCertainty)>>,
     /// Recent probes of all members, oldest first.
     probes: Vec<NodeStateAtStart>,
+    /// The last time at which each pair of hosts could not reach each other.
+    apart_at: BTreeMap<(usize, usize), u64>,
+    /// For each post, whether its sender belonged to a majority.
+    had_majority: Vec<bool>,
     /// The destination, the alert and the start of each period of its cause that has been counted as a case.
     counted: BTreeSet<(&'static str, String, u64)>,
 }
@@ -59,22 +48,18 @@ pub(super) async fn run(world: Rc<OperationsRun>) {
         world: world.clone(),
         causes: BTreeMap::new(),
         probes: Vec::new(),
+        apart_at: BTreeMap::new(),
+        had_majority: Vec::new(),
         counted: BTreeSet::new(),
     };
-    let (mut judged, mut followed_up) = (0, 0);
     for round in 0_u64.. {
         pause(SAMPLE_MS).await;
         judge.sample();
         let posts = &world.webhook.borrow().posts;
-        while judged < posts.len() {
-            judge.check_post(&posts[judged], &posts[..judged]);
-            judged += 1;
-        }
-        while let Some(post) =
-            posts.get(followed_up).filter(|post| post.retry_at.is_none_or(|at| at + QUEUE_MS < world.now()))
-        {
-            followed_up += 1;
-            judge.check_retry(post, &posts[followed_up..]);
+        for index in judge.had_majority.len()..posts.len() {
+            judge.check_post(&posts[index], &posts[..index]);
+            let node = posts[index].node;
+            judge.had_majority.push(judge.majorities(CONNECTED_MS).iter().any(|group| group.contains(&node)));
         }
         if round.is_multiple_of(4) {
             [STEADY, FLAKY, FILE, TEMPORARY]
@@ -98,8 +83,27 @@ impl AlertChecker {
                 changes.push((now, cause));
             }
         }
-        self.probes.retain(|probe| probe.at + EVALUATION_MS + QUEUE_MS >= now);
+        self.probes.retain(|probe| probe.at + NOTICE_MS >= now);
         self.probes.extend(world.members().into_iter().map(|node| world.probe(node)));
+        let topology = world.topology.borrow();
+        for (a, b) in (0..topology.hosts.len()).flat_map(|a| (0..topology.hosts.len()).map(move |b| (a, b))) {
+            let is_new = |node: usize| {
+                !topology.hosts[node].is_listed || topology.hosts[node].started_at + SAMPLE_MS >= now
+            };
+            if !topology.reaches(a, b) || is_new(a) || is_new(b) {
+                self.apart_at.insert((a, b), now);
+            }
+        }
+    }
+
+    /// The majorities whose members have all reached each other for the last `length_ms`.
+    fn majorities(&self, length_ms: u64) -> Vec<Vec<usize>> {
+        let (members, now) = (self.world.members(), self.world.now());
+        let reaches = |a: usize, b: usize| self.apart_at.get(&(a, b)).unwrap_or(&0) + length_ms <= now;
+        // Of three or four members, a majority lacks at most one.
+        let without = |absent: usize| Vec::from_iter(members.iter().copied().filter(|node| *node != absent));
+        let groups = [0].iter().chain(&members).map(|absent| without(*absent));
+        groups.filter(|group| group.iter().all(|a| group.iter().all(|b| reaches(*a, *b)))).collect()
     }
 
     /// Whether the cause of `alert` was `cause` during the whole `length` before `until`.
@@ -111,15 +115,11 @@ impl AlertChecker {
             .is_some_and(|(at, last)| *last == cause && *at <= until.saturating_sub(length))
     }
 
-    /// Whether `node` has had the temporary destination since before its last evaluation, if that is certain.
+    /// Whether `node` has had the temporary destination for long enough to notice it, if that is certain.
     fn has_temporary(&self, node: usize) -> Option<bool> {
         self.world.certain(*self.probes.iter().find(|probe| probe.node == node)?, &|view| {
             view.settings.has_temporary_webhook
         })
-    }
-
-    fn is_sender_running(&self, post: &WebhookPost) -> bool {
-        self.world.topology.borrow().hosts[post.node].stopped_at <= post.started_at
     }
 
     fn check_post(&self, post: &WebhookPost, earlier: &[WebhookPost]) {
@@ -128,280 +128,129 @@ impl AlertChecker {
             "node {node} tells {destination} that {alert} is {}",
             if *is_active { "active" } else { "over" }
         );
+        let mut earlier = earlier.iter().rev().filter(|other| other.destination == *destination);
         if destination == TEMPORARY {
+            let has_destination = self.has_temporary(*node) != Some(false);
             return world.check(
                 InvariantCase::Destination,
-                self.has_temporary(*node) != Some(false),
+                has_destination,
                 &format!("{observed}, after its removal"),
             );
         }
-        let AlertTiming { lag, fire, resolve } = timing(alert);
-        let accepted = |name: &'static str| {
-            earlier.iter().filter(move |other| {
-                other.destination == name && other.alert == *alert && other.retry_at.is_none()
-            })
-        };
-        if destination == FLAKY {
-            let own = |name| accepted(name).filter(|other| other.has_source_of(post));
-            let expected = own(STEADY).nth(own(FLAKY).count());
-            return world.check(
-                InvariantCase::Destination,
-                expected.is_none_or(|other| other.is_active == *is_active),
-                &observed,
-            );
+        if let Some(due) = earlier.clone().find(|other| other.has_sender_of(post)).and_then(|it| it.retry_at)
+        {
+            world.check(InvariantCase::Retried, *at + 50 >= due, &format!("{observed} before {due} ms"));
         }
-        // A fault delays a node's knowledge by the timeouts of its calls, and a relay by another poll.
-        let is_calm = world.stable_ms() > INHERITED_MS;
-        let is_relayed = destination == FILE && world.has(RELAY);
-        let lag = lag
-            + QUEUE_MS
-            + if is_calm { 0 } else { DETECTION_MS + lag }
-            + if is_relayed { 2 * EVALUATION_MS + resolve } else { 0 };
-        let previous = accepted(if destination == FILE { FILE } else { STEADY }).next_back();
-        let is_repeated = previous.is_some_and(|previous| previous.is_active) == *is_active;
         if *is_active {
-            let lacks_cause = [*at, at.saturating_sub(fire)]
-                .into_iter()
-                .any(|at| self.was_always(alert, CauseCertainty::Absent, at, lag));
-            world.check(InvariantCase::Fired, !lacks_cause, &observed);
-        } else if is_calm {
-            let has_cause = self.was_always(
-                alert,
-                CauseCertainty::Certain,
-                at.saturating_sub(resolve),
-                lag + EVALUATION_MS,
-            );
+            // The reporter's clock may have been stepped.
+            let starts = [0, CLOCK_STEP_MS, -CLOCK_STEP_MS]
+                .map(|step_ms| post.since_ms.checked_add_signed(step_ms)?.checked_sub(EPOCH_MS));
+            let had_cause = |at: u64| !self.was_always(alert, CauseCertainty::Absent, at, NOTICE_MS);
+            let is_caused = |since: u64| {
+                since + delay_ms(alert) <= *at + SAMPLE_MS
+                    && had_cause(since)
+                    && had_cause(since + delay_ms(alert))
+            };
+            world.check(InvariantCase::Fired, starts.into_iter().flatten().any(is_caused), &observed);
+        }
+        let changed_at = world.topology.borrow().changed_at;
+        if !*is_active && changed_at + DEADLINE_MS < *at {
+            let has_cause = self.was_always(alert, CauseCertainty::Certain, *at, NOTICE_MS);
             world.check(InvariantCase::Resolved, !has_cause, &observed);
         }
-        // A node's own alert keeps its start across a restart, if the node had the time to save it.
-        if let Some(previous) = previous.filter(|previous| previous.is_active && previous.node == *node)
-            && destination == STEADY
-            && (alert.starts_with("disk_nearly_full") || alert.starts_with("failed_logins"))
-            && !world.topology.borrow().hosts[*node].crashes.iter().any(|at| at.abs_diff(previous.at) < 1_000)
+        let Some(previous) = earlier.find(|other| other.alert == *alert && other.retry_at.is_none()) else {
+            return;
+        };
+        if destination != FLAKY
+            && (changed_at + DEADLINE_MS < *at
+                || (changed_at < previous.at && world.topology.borrow().is_whole()))
         {
+            let order = |post: &WebhookPost| (post.occurrence, !post.is_active);
+            world.check(InvariantCase::Once, order(previous) < order(post), &format!("{observed} again"));
+        }
+        if previous.occurrence == post.occurrence && owner_id(alert).is_some() {
             world.check(
                 InvariantCase::Once,
                 post.since_ms == previous.since_ms,
                 &format!("{observed}, with another start"),
             );
         }
-        // Another process may repeat a notification, but only if a fault has overlapped the alert.
-        let absent_until = |(index, _): (usize, _)| self.causes[alert].get(index + 1).map(|(at, _)| *at);
-        let began = self
-            .causes
-            .get(alert)
-            .into_iter()
-            .flatten()
-            .enumerate()
-            .filter(|(_, (_, cause))| *cause == CauseCertainty::Absent)
-            .filter_map(absent_until)
-            .filter(|began| {
-                self.was_always(
-                    alert,
-                    CauseCertainty::Absent,
-                    began.saturating_sub(2 * SAMPLE_MS),
-                    resolve + lag,
-                )
-            })
-            .last()
-            .unwrap_or(0);
-        let is_inherited = !is_active
-            && post.started_at > 0
-            && !earlier
-                .iter()
-                .any(|other| other.destination == STEADY && other.is_active && other.has_source_of(post));
-        let is_contradicted = accepted(STEADY)
-            .any(|other| other.node != *node && !other.is_active && other.at + 2 * EVALUATION_MS > *at);
-        // The resolution of an earlier alert can have been lost with its sender.
-        let is_new =
-            previous.is_some_and(|previous| previous.at < began && !self.is_sender_running(previous));
-        if is_inherited || (*is_active && (is_contradicted || is_new)) {
-            return;
-        }
-        let is_own = !is_relayed && previous.is_some_and(|previous| previous.has_source_of(post));
-        let changed_at = world.topology.borrow().changed_at;
-        if (is_own && previous.is_some_and(|previous| previous.at > changed_at))
-            || changed_at + INHERITED_MS < began
-            || (changed_at <= began && alert.starts_with("node_down"))
-        {
-            world.check(InvariantCase::Once, !is_repeated, &format!("{observed} again"));
-        }
-    }
-
-    fn check_retry(&self, post: &WebhookPost, later: &[WebhookPost]) {
-        let Some(due) = post.retry_at else { return };
-        let next = later.iter().find(|other| other.destination == FLAKY && other.has_source_of(post));
-        if next.is_some() || self.is_sender_running(post) {
-            let holds = next.is_some_and(|next| {
-                next.is_active == post.is_active && (due - 50..=due + QUEUE_MS).contains(&next.at)
-            });
-            self.world.check(InvariantCase::Retried, holds, &format!("{post:?} is followed by {next:?}"));
-        }
-    }
-
-    /// Extends the `usual` deadline for firing `alert`, which has these `posts` at one destination. `None`
-    /// if no node can know that a notification is due.
-    fn firing_due(&self, alert: &str, posts: &[&WebhookPost], usual: u64) -> Option<u64> {
-        let topology = self.world.topology.borrow();
-        let last = posts.last().filter(|last| !last.is_active);
-        let mut due = usual;
-        if alert.starts_with("topic_silent") {
-            let is_new = |node: usize| {
-                topology.hosts[node].stopped_at > 0
-                    && topology.hosts[node].started_at + 2 * RETAINED_SCAN_MS > usual
-            };
-            let is_forgotten = last.is_some_and(|last| {
-                topology.hosts[last.node].crashes.iter().any(|at| (last.at..last.at + QUEUE_MS).contains(at))
-            });
-            if is_forgotten {
-                return None;
-            }
-            due += if topology.members().into_iter().any(is_new) { RETAINED_SCAN_MS } else { 0 };
-        }
-        due +=
-            if alert.starts_with("settings_differ") && !topology.cuts.is_empty() { ADOPTION_MS } else { 0 };
-        let Some(last) = last else { return Some(due) };
-        // A reporter repeats its alert when it learns that another member has resolved it.
-        let repetition_due = due.max(last.at + 2 * EVALUATION_MS);
-        match posts.iter().rfind(|post| post.node != last.node).filter(|post| post.is_active) {
-            Some(rival) if self.is_sender_running(rival) => (topology.reaches(rival.node, last.node)
-                && self.is_sender_running(last))
-            .then_some(repetition_due),
-            // A restarted reporter continues its alert without a notification.
-            Some(rival) if topology.hosts[rival.node].is_up => Some(repetition_due),
-            _ => Some(due),
-        }
-    }
-
-    /// The time that a successor needs to resolve the alert of `last`, whose cause ended at `ended`. `None`
-    /// if no running node has to resolve it.
-    fn handover_time(&self, last: &WebhookPost, ended: u64) -> Option<u64> {
-        let topology = self.world.topology.borrow();
-        let (sender, members) = (&topology.hosts[last.node], topology.members());
-        let crashed_within = |ms| sender.crashes.iter().any(|at| (last.at..last.at + ms).contains(at));
-        let has_witnessed =
-            |node: &usize| topology.has_quorum(*node) && topology.hosts[*node].started_at < last.at;
-        let is_owed = match last.alert.starts_with("topic_silent") {
-            // Any member resolves it, unless a reporter stops with the only copy of its state or its
-            // resolution.
-            true => {
-                members.iter().any(has_witnessed)
-                    && !crashed_within(DETECTION_MS)
-                    && topology.hosts.iter().all(|host| host.stopped_at < ended)
-                    && (last.destination == STEADY || self.is_sender_running(last))
-            }
-            false => self.is_sender_running(last) && topology.has_quorum(last.node),
-        };
-        // A node posts an alert without waiting for its disk.
-        let is_saved = !crashed_within(1_000) && topology.hosts.iter().all(|host| host.wiped_at < last.at);
-        if is_owed {
-            Some(0)
-        } else {
-            (is_saved && topology.is_whole()).then_some(INHERITED_MS + 2 * EVALUATION_MS)
-        }
     }
 
     /// Checks that the last notification of each alert at `destination` matches a cause that has lasted.
     fn check_states(&mut self, destination: &'static str, posts: &[WebhookPost]) {
         let (world, now) = (self.world.clone(), self.world.now());
-        let topology = world.topology.borrow();
-        let is_relayed = destination == FILE && world.has(RELAY);
-        if (destination == TEMPORARY
-            && !world.members().into_iter().all(|node| self.has_temporary(node) == Some(true)))
-            || (is_relayed && !topology.is_whole())
-        {
+        let (topology, majorities) = (world.topology.borrow(), self.majorities(DEADLINE_MS));
+        let posts =
+            Vec::from_iter(posts.iter().zip(&self.had_majority).filter(|it| it.0.destination == destination));
+        let failed_until = posts.iter().filter_map(|(post, _)| post.retry_at).max().unwrap_or(0);
+        let is_temporary = destination == TEMPORARY;
+        if is_temporary && !world.members().into_iter().all(|node| self.has_temporary(node) == Some(true)) {
             return;
         }
         for (alert, changes) in &self.causes {
-            let (Some(&(since, cause)), AlertTiming { lag, fire, resolve }) = (changes.last(), timing(alert))
-            else {
-                continue;
+            let (since, cause) = *changes.last().expect("a cause is absent at first");
+            let last = posts.iter().rfind(|(post, _)| post.alert == *alert && post.retry_at.is_none());
+            let owner = owner_id(alert).and_then(|id| topology.hosts.iter().position(|host| host.id == id));
+            let is_informed = |group: &Vec<usize>| {
+                let is_known = |(post, had_majority): &(&WebhookPost, &bool)| {
+                    let is_intact = |node: &usize| topology.hosts[*node].wiped_at < post.at;
+                    (group.contains(&post.node) && is_intact(&post.node))
+                        || (**had_majority && group.iter().all(is_intact))
+                };
+                owner.is_none_or(|owner| group.contains(&owner)) && last.is_none_or(is_known)
             };
-            let all = Vec::from_iter(
-                posts.iter().filter(|post| post.alert == *alert && post.destination == destination),
-            );
-            let last = all.iter().rfind(|post| post.retry_at.is_none());
-            // The queues of several senders deliver in any order, and a queue is lost with its process.
-            let is_delayed = all.iter().any(|post| {
-                self.is_sender_running(post) && post.retry_at.is_some_and(|at| at + QUEUE_MS > now)
-            });
-            let has_one_sender = posts
-                .iter()
-                .filter(|post| post.alert == *alert && post.at + 60_000 > since)
-                .all(|post| self.is_sender_running(post) && last.is_none_or(|last| last.has_source_of(post)));
-            let is_resent = match alert.starts_with("topic_silent") {
-                true => cause == CauseCertainty::Certain && last.is_none_or(|last| last.at < since),
-                false => cause == CauseCertainty::Absent,
-            };
-            if is_delayed || (destination == FLAKY && !has_one_sender && !is_resent) {
-                continue;
-            }
-            let mut due = since.max(topology.changed_at + DETECTION_MS)
-                + lag
-                + EVALUATION_MS
-                + if is_relayed { 2 * EVALUATION_MS } else { 0 };
+            let is_guaranteed = since.max(failed_until) + delay_ms(alert) + DEADLINE_MS <= now
+                && majorities.iter().any(is_informed);
+            // Node 1 needs another member to reach this destination.
+            let is_relayed = destination == FILE && world.has(RELAY);
+            let is_new = last.is_none_or(|(last, _)| last.at + DEADLINE_MS < since)
+                && (!is_relayed || topology.is_whole());
+            let is_noticed =
+                since.max(failed_until).max(topology.changed_at) + delay_ms(alert) + NOTICE_MS <= now;
             let case = match (cause, last) {
-                (CauseCertainty::Certain, _) => {
-                    let Some(firing_due) = self.firing_due(alert, &all, due + fire) else { continue };
-                    due = firing_due;
+                (CauseCertainty::Certain, _) if is_guaranteed || (is_new && is_noticed) => {
                     InvariantCase::Active
                 }
                 // A removed destination misses the resolution.
-                (CauseCertainty::Absent, Some(last)) if destination != TEMPORARY => {
-                    let Some(handover) = self.handover_time(last, since) else { continue };
-                    due += resolve.max(handover);
-                    if self.is_sender_running(last) {
-                        InvariantCase::Inactive
-                    } else {
-                        InvariantCase::Inherited
-                    }
+                (CauseCertainty::Absent, Some(_)) if is_guaranteed && !is_temporary => {
+                    InvariantCase::Inactive
                 }
                 _ => continue,
             };
-            let holds = last.is_some_and(|last| last.is_active) == (case == InvariantCase::Active);
-            if now >= due && (self.counted.insert((destination, alert.clone(), since)) || !holds) {
-                world.check(
-                    case,
-                    holds,
-                    &format!(
-                        "the cause of {alert} is {cause} since {since} ms, \
-                         and {destination} has last got {last:?}"
-                    ),
+            let holds = last.is_some_and(|(last, _)| last.is_active) == (case == InvariantCase::Active);
+            if self.counted.insert((destination, alert.clone(), since)) || !holds {
+                let observed = format!(
+                    "the cause of {alert} is {cause} since {since} ms, and {destination} has last got {last:?}"
                 );
+                world.check(case, holds, &observed);
             }
         }
     }
 }
 
-/// Checks that the history lists the notifications, except those that a crash or a wipe can have lost.
+/// The ID of the only node that can observe the cause of `alert`, if there is one.
+fn owner_id(alert: &str) -> Option<u32> {
+    ["disk_nearly_full node ", "failed_logins node "]
+        .iter()
+        .find_map(|prefix| alert.strip_prefix(prefix))?
+        .parse()
+        .ok()
+}
+
+/// Checks that the history lists each occurrence that a destination has got, except those that a wipe can have lost.
 pub(super) async fn check_history(world: &OperationsRun) {
     let posts = world.webhook.borrow().posts.clone();
     let listed = get(world.any_node(), "/alerts/history?limit=1000").await.unwrap_or_default();
-    let mut records = Vec::from_iter(
-        items(&listed["items"]).iter().map(|record| (record["node"].as_u64(), webhook::parse(record))),
-    );
+    let records = Vec::from_iter(items(&listed["items"]).iter().map(webhook::parse));
     let topology = world.topology.borrow();
-    // A successor resends a silence alert without recording it again.
-    for post in posts.iter().filter(|post| {
-        post.destination == STEADY && !(post.is_active && post.alert.starts_with("topic_silent"))
-    }) {
-        let host = &topology.hosts[post.node];
-        // The previous process may have recorded a resolution that it could not deliver.
-        let is_inherited = post.started_at > 0
-            && !posts.iter().any(|other| {
-                other.has_source_of(post)
-                    && other.is_active
-                    && other.destination == STEADY
-                    && other.at <= post.at
-            });
-        if !is_inherited
-            && host.wiped_at < post.at
-            && !host.crashes.iter().any(|at| at.abs_diff(post.at) < 1_000)
-        {
-            let wanted = (Some(host.id.into()), (post.alert.clone(), post.is_active));
-            let found =
-                records.iter().position(|record| *record == wanted).map(|index| records.swap_remove(index));
-            world.check(InvariantCase::History, found.is_some(), &format!("it lacks {post:?}"));
-        }
+    let is_kept = |post: &&WebhookPost| {
+        topology.hosts.iter().all(|host| host.wiped_at + DEADLINE_MS < post.at || host.wiped_at == 0)
+    };
+    for post in posts.iter().filter(|post| post.destination == STEADY).filter(is_kept) {
+        // After a crash, the next notification may supersede one that was not recorded yet.
+        let has_crashed = topology.hosts[post.node].crashes.iter().any(|at| at.abs_diff(post.at) < 1_000);
+        let is_listed = records.contains(&(post.alert.clone(), post.is_active, post.occurrence));
+        world.check(InvariantCase::History, is_listed || has_crashed, &format!("it lacks {post:?}"));
     }
 }

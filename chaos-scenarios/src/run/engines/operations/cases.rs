@@ -59,13 +59,12 @@ cases! {
     }
     213 "AlertsMatchCauses" {
         Fired 5 "an alert has a cause",
-        Resolved 2 "a resolved alert has lost its cause",
+        Resolved 1 "a resolved alert has lost its cause",
         Once 10 "a notification is not repeated",
         Active 3 "a lasting cause has an active alert",
         Inactive 10 "an ended cause has no active alert",
-        Inherited 1 "an alert is resolved after its sender has stopped",
-        Retried 3 "a failed notification is retried on schedule",
-        Destination 10 "a destination gets its notifications in order",
+        Retried 3 "a failed notification is retried after its pause",
+        Destination 1 "a removed destination gets no notification",
         History 5 "the alert history has each notification",
     }
     214 "DevicesConverge" {

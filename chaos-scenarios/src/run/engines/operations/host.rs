@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// The wall clock at the start of a run, in Unix milliseconds.
 pub(super) const EPOCH_MS: u64 = 1_800_000_000_000;
+/// The size of a step of a wall clock.
+pub(super) const CLOCK_STEP_MS: i64 = 600_000;
 
 pub(super) struct SimulatedHost<N> {
     pub(super) world: Rc<OperationsRun>,
@@ -63,7 +65,8 @@ impl<N: Net> VirtualHost for SimulatedHost<N> {
         }
         let (world, node) = (&self.world, (self.current)());
         let body: serde_json::Value = serde_json::from_slice(body.as_bytes()).expect("the body is JSON");
-        let ((alert, is_active), since_ms) = (webhook::parse(&body), body["since_ms"].as_u64());
+        let (alert, is_active, occurrence) = webhook::parse(&body);
+        let since_ms = body["since_ms"].as_u64().expect("an alert has a start");
         let destination = url.rsplit('/').next().unwrap_or(url).to_owned();
         let text = format!(
             "node {node} posts to {destination}: {alert} is {}",
@@ -77,6 +80,7 @@ impl<N: Net> VirtualHost for SimulatedHost<N> {
             destination,
             alert,
             is_active,
+            occurrence,
             since_ms,
             retry_at: None,
         };

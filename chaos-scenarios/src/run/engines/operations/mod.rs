@@ -48,7 +48,7 @@ pub const FAMILY: ScenarioFamily = ScenarioFamily::new(
 /// The time after which no fault or change begins.
 const FAULTS_END_MS: u64 = 240_000;
 /// The time that everything has to converge after the last fault.
-const QUIET_MS: u64 = 70_000;
+const QUIET_MS: u64 = 85_000;
 
 /// Checks that `engine` can run `scenario`, if that names this one.
 ///

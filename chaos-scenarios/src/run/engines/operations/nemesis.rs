@@ -3,6 +3,7 @@
 use super::cases::InvariantCase;
 use super::client::{get, http, items};
 use super::files::{self, ADMIN_TOKEN};
+use super::host::CLOCK_STEP_MS;
 use super::topology::{JOINER, PEERS_PORT, SETTLE_MS, address};
 use super::world::{OperationsRun, SimulatorCommand, node_list, pause};
 use broker_core::ids::NodeId;
@@ -15,7 +16,7 @@ use quorate_node::peer::frames::HEADER_BYTES;
 const LIFECYCLE_MS: u64 = 40_000;
 
 /// Long enough for an alert to be due.
-const LONG_MS: u64 = 28_000;
+const LONG_MS: u64 = 38_000;
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -71,7 +72,7 @@ pub(super) async fn restart_some(world: &OperationsRun) {
 
 /// Either too short for an alert, or long enough that one is due.
 fn duration(world: &OperationsRun) -> u64 {
-    if world.one_in(3) { world.between(500, 6_000) } else { world.between(18_000, 36_000) }
+    if world.one_in(3) { world.between(500, 6_000) } else { world.between(18_000, 45_000) }
 }
 
 /// The usual reporter of alerts, a random node, or one in the middle of a change or a notification.
@@ -119,7 +120,8 @@ async fn inject(world: &OperationsRun, fault: Fault, node: usize) {
         }
         Fault::StepClock => {
             pause(SETTLE_MS.saturating_sub(world.stable_ms())).await;
-            for (offset_ms, lasts_ms) in [(world.pick(&[-600_000, 600_000]), duration(world)), (0, SETTLE_MS)]
+            for (offset_ms, lasts_ms) in
+                [(world.pick(&[-CLOCK_STEP_MS, CLOCK_STEP_MS]), duration(world)), (0, SETTLE_MS)]
             {
                 record(world, "clock step", node);
                 world.topology.borrow_mut().hosts[node].clock_offset_ms = offset_ms;
