@@ -17,10 +17,10 @@ use quorate_node::auth::Passwords;
 use quorate_node::os::shutdown::ShutdownSignal;
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::transport::Net;
+use quorate_node::transport::SecureNet;
 use quorate_node::transport::admission::ConnectionLimiter;
 use quorate_node::transport::bridge_dialer;
 use quorate_node::transport::tls::{LoadedTlsConfigs, RevocationRecord, TlsKeys};
-use quorate_node::transport::SecureNet;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.
 pub(super) enum StartupMode<'a> {
