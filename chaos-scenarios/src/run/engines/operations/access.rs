@@ -215,7 +215,7 @@ async fn use_topic(
     Some(())
 }
 
-/// Leaves a durable session of `user`, which must last exactly as long as the user.
+/// Leaves a durable session of `user`, which must last until the operator removes the user.
 async fn keep_session(world: Rc<OperationsRun>, user: usize) {
     let probe_all = || Vec::from_iter(world.members().into_iter().map(|node| world.probe(node)));
     let exists = |probe: &NodeStateAtStart| world.certain(*probe, &|view| view.password(user).is_some());
@@ -241,11 +241,8 @@ async fn keep_session(world: Rc<OperationsRun>, user: usize) {
             let observed = format!("node {} answers {route} with {status}", asked.node);
             let entry = |probe| world.certain(probe, &|view| view.settings.users.get(&user).copied());
             let topology = world.topology.borrow();
-            // A removal from the files is forgotten at a restart, and waits for all members.
-            let is_promised = entry(absent_since[0]) == Some(Some(None))
-                || (entry(probe) == Some(None)
-                    && topology.is_whole()
-                    && topology.hosts.iter().all(|host| host.started_at < probe.at));
+            // A removal from the files only locks the session.
+            let is_promised = entry(absent_since[0]) == Some(Some(None));
             let is_due = is_promised
                 && absent_since.iter().all(|probe| exists(probe) == Some(false))
                 && asked.at >= absent_since[0].at.max(topology.changed_at + SETTLE_MS) + 11_000;
