@@ -21,6 +21,10 @@ use crate::replication::{CommitProof, Receipt, ResponseKind};
 use crate::shard::{FencingToken, OwnerClaim, SessionOwner, TakeoverDeliveryState};
 use bytestring::ByteString;
 
+/// Why a takeover closes a connection. Most takeovers are reconnects of one device, so this text does not
+/// suggest a duplicate identifier. Only the device's history can show one.
+pub(crate) const REPLACED: &str = "a newer connection replaced this one";
+
 /// The position at which delivery from a shard's queue resumes.
 #[derive(Clone, Copy, Debug)]
 pub struct ResumePosition {
@@ -63,8 +67,7 @@ impl Gateway {
             .collect();
         if !attaching.is_empty() {
             for id in attaching {
-                let why = "another connection uses this client identifier";
-                self.close(id, ReasonCode::SessionTakenOver, why);
+                self.close(id, ReasonCode::SessionTakenOver, REPLACED);
             }
             return TakeoverDeliveryState::Silent;
         }
@@ -117,11 +120,10 @@ impl Gateway {
         {
             return;
         }
-        let why = "another connection uses this client identifier";
         self.client(id)
             .iter_mut()
-            .for_each(|client| client.disconnect(ReasonCode::SessionTakenOver, why, why));
-        self.report_closed(id, ReasonCode::SessionTakenOver, why);
+            .for_each(|client| client.disconnect(ReasonCode::SessionTakenOver, REPLACED, REPLACED));
+        self.report_closed(id, ReasonCode::SessionTakenOver, REPLACED);
         let Some(Conn { state: ConnState::Open(connected) | ConnState::Frozen(connected), .. }) =
             self.take_connection(id)
         else {
@@ -169,7 +171,7 @@ impl Gateway {
             ConnState::Frozen(connected) => conn.state = ConnState::Open(connected),
             other => conn.state = other,
         }
-        self.close(id, ReasonCode::SessionTakenOver, "another connection uses this client identifier");
+        self.close(id, ReasonCode::SessionTakenOver, REPLACED);
     }
 
     /// Refuses a client because the session belongs to another user. The log names both users; the

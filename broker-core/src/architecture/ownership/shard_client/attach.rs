@@ -18,7 +18,7 @@ use crate::base::ids::{ConnId, SessionEpoch, SessionId, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
-use crate::gateway::connect::session_takeover::AttachResult;
+use crate::gateway::connect::session_takeover::{AttachResult, REPLACED};
 use crate::gateway::inbound::ResponseCodes;
 use crate::replication::{CommitProof, Receipt};
 use crate::shard::{
@@ -167,8 +167,7 @@ impl ShardClient {
                 let latest = gateway.latest_hung_up(&client_id).filter(|_| gateway.has_hung_up(conn));
                 let accepted_at = latest.and_then(|latest| gateway.accepted_at(latest));
                 if accepted_at.is_some_and(|at| gateway.now() >= at + SUPERSEDED_WAIT) {
-                    let why = "another connection uses this client identifier";
-                    gateway.close(conn, ReasonCode::SessionTakenOver, why);
+                    gateway.close(conn, ReasonCode::SessionTakenOver, REPLACED);
                 } else {
                     let age = latest.and_then(|latest| gateway.socket_age_max(latest));
                     self.query_session(&client_id, &claim, age, out);
