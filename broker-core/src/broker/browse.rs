@@ -102,10 +102,10 @@ impl<'n> NodeBrowser<'n> {
         self.shards.iter().flat_map(|&(state, _)| state.stuck_messages())
     }
 
-    /// The messages queued for `client` with the QoS of their delivery: shard by shard, and oldest
-    /// first within a shard.
-    pub fn queued(&self, client: &str) -> impl Iterator<Item = (&'n Message, QoS)> {
-        self.shards.iter().flat_map(move |&(state, _)| state.queued_for(client))
+    /// The first `per_shard_max` messages that each shard has queued for `client`, with the QoS of their
+    /// delivery. A shard's list ends before a message that is only on disk, which is loaded for a later call.
+    pub fn queued(&self, client: &str, per_shard_max: usize) -> impl Iterator<Item = (&'n Message, QoS)> {
+        self.shards.iter().flat_map(move |&(state, _)| state.queued_for(client).take(per_shard_max))
     }
 
     /// The retained messages that match `filter`, or all of them. Expired messages are omitted.

@@ -166,7 +166,10 @@ pub struct ClientLookupResult {
     pub session: Option<SessionSummary>,
     /// The subscriptions that the session's shard stores.
     pub filters: Vec<SubscriptionDetails>,
+    /// The oldest queued messages of all shards that the member leads.
     pub queued: Vec<MessageDetails>,
+    /// Whether `queued` lacks messages that are being read from disk.
+    pub is_loading: bool,
     pub stuck: Option<StuckMessageInfo>,
     pub messages: u64,
     pub bytes: u64,
@@ -196,12 +199,18 @@ impl LookupClient {
         }
         if let Some(reveal) = self.queued {
             found.stuck = stuck::find(browser, &self.client, reveal);
+            let mut expected = 0;
             for queue in browser.queues().filter(|queue| queue.client == self.client) {
+                expected += queue.messages.min(QUEUED_MAX as u64);
                 found.messages += queue.messages;
                 found.bytes += queue.bytes;
             }
-            let first = browser.queued(&self.client).take(QUEUED_MAX);
-            found.queued = first
+            let mut heads = Vec::from_iter(browser.queued(&self.client, QUEUED_MAX));
+            found.is_loading = (heads.len() as u64) < expected;
+            heads.sort_by_key(|(message, _)| message.arrived_at());
+            found.queued = heads
+                .into_iter()
+                .take(QUEUED_MAX)
                 .map(|(message, qos)| MessageDetails { qos: qos as u8, ..reveal.apply(message) })
                 .collect();
         }

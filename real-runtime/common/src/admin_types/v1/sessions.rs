@@ -80,8 +80,8 @@ pub struct SessionDetails {
     pub session: SessionSummary,
     /// The subscriptions.
     pub filters: Vec<SubscriptionDetails>,
-    /// Up to 20 queued messages: shard by shard, and oldest first within a shard. Only the admin
-    /// role gets payloads, up to 4 KiB of each.
+    /// Up to 20 queued messages: the oldest of all shards, by their time of arrival. Only the admin
+    /// role gets payloads, up to 4 KiB of each. Large messages that are only on disk may be missing.
     pub queued: Vec<MessageDetails>,
     /// The shared subscriptions of which the session is a member, with their queues.
     #[serde(default)]

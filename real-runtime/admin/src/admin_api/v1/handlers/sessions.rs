@@ -23,11 +23,16 @@ use quorate_node::queries::sessions::{
 use quorate_node::queries::stuck::{SkipMessage, StuckMessageInfo};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// The maximum number of bytes of each queued payload that a response shows to the admin role.
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 /// The number of sessions whose queues one query of the shards counts.
 const COUNTED_SESSIONS: usize = 1_000;
+/// How often, and at which interval, a request waits for queued messages that are only on disk.
+const LOAD_ATTEMPTS: usize = 5;
+const LOAD_INTERVAL: Duration = Duration::from_millis(100);
 const NO_SESSION: &str = "session has this client identifier";
 const NOT_STUCK: &str = "retransmitted message that is still queued has ended two connections of this client";
 
@@ -143,7 +148,20 @@ pub(in crate::admin_api::v1) async fn show(
         Role::Admin => PayloadVisibility::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
         Role::Monitor => PayloadVisibility::Nothing,
     };
+    load_oldest(&call, &id).await;
     details(&call, id, reveal).await.map(Json)
+}
+
+/// Waits briefly until the shards have read the oldest messages of a long backlog from disk.
+async fn load_oldest(call: &ApiCall, id: &str) {
+    let lookup = LookupClient { client: id.to_owned(), queued: Some(PayloadVisibility::Nothing) };
+    for _ in 0..LOAD_ATTEMPTS {
+        let members = call.cluster().read_shards(&lookup).await;
+        if !members.has_all_shards || !members.responses.values().any(|found| found.is_loading) {
+            return;
+        }
+        sleep(LOAD_INTERVAL).await;
+    }
 }
 
 async fn details(call: &ApiCall, id: String, reveal: PayloadVisibility) -> Result<SessionDetails, ApiError> {
@@ -161,6 +179,7 @@ async fn details(call: &ApiCall, id: String, reveal: PayloadVisibility) -> Resul
         details.session.messages += found.messages;
         details.session.bytes += found.bytes;
     }
+    details.queued.sort_by_key(|message| message.arrived_ms);
     details.queued.truncate(QUEUED_MAX);
     if details.session.group.is_none() {
         details.session.subscriptions = details.filters.len() as u64;

@@ -10,6 +10,9 @@ import { actionColumn, button, link, NUMBER, optional, properties, titledTable }
 import { ARRIVED, payloadPreview } from "./retained.js";
 import { subscriptionTable } from "./subscriptions.js";
 
+/** The number of queued messages that the node lists for a session. */
+const SHOWN_MAX = 20;
+
 /** `trace({ client })` starts a trace. */
 export const sessionsPanel = (panel, trace) =>
   new Listing(panel, {
@@ -77,7 +80,9 @@ const showSession = (id, trace) =>
   openDetails(id.startsWith("$share/") ? "Shared subscription" : "Session", async () => {
     const session = await fetchJson("session", { id });
     const { queued, messages, group, groups, stuck_on } = session;
-    const queueTitle = queued.length < messages ? `The first ${plural(queued.length, "queued message")}` : "Queued messages";
+    // A short list lacks large messages that are only on disk.
+    const part = `${queued.length < SHOWN_MAX ? "" : "The oldest "}${count(queued.length)} of ${plural(messages, "queued message")}`;
+    const queueTitle = queued.length < messages ? part : messages ? "Queued messages" : "No queued messages";
     const stuckTitle = stuck_on && `${plural(stuck_on.closes, "connection")} ended when this message was sent again`;
     return {
       content: [
@@ -91,7 +96,7 @@ const showSession = (id, trace) =>
         !group && subscriptionTable(session.filters),
         groups.length > 0 && titledTable("Queues of its shared subscriptions", GROUP_COLUMNS, groups),
         Boolean(stuck_on?.message) && titledTable(stuckTitle, QUEUE_COLUMNS, [stuck_on.message]),
-        titledTable(queued.length ? queueTitle : "No queued messages", QUEUE_COLUMNS, queued),
+        titledTable(queueTitle, QUEUE_COLUMNS, queued),
       ],
       actions: group ? [] : [button("Trace", () => trace({ client: id })), adminButton("Delete", () => deleteSession(id))],
     };
