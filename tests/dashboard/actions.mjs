@@ -382,7 +382,7 @@ const TESTS = {
     await page.click("Remove", filter);
     await page.submit("Remove rule");
     await page.shows("There are no silence rules");
-    await page.lists("topic_silent", /resolved/);
+    await page.lists("topic_silent", /resolved.*came at \d+ \w+, \d\d:/);
   },
 
   async "topics: open the tree, plot a JSON field, and list and download its samples"() {

@@ -72,6 +72,7 @@ export class Scene {
       broken: [],
       missingLinks: [],
       silentTopics: 0,
+      moreAlerts: [],
       clients: 3000,
       ...scene,
     });
@@ -299,7 +300,7 @@ export class Scene {
       const about = `lab/room${i}/freezer`;
       alerts.push({ alert: "topic_silent", about, text: `no message on ${about} for 10 min`, since_ms: this.started, node: 1 });
     }
-    return alerts;
+    return [...alerts, ...this.moreAlerts.map(alert => ({ about: "", since_ms: this.started, node: 1, ...alert }))];
   }
 
   names() {

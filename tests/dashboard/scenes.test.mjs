@@ -283,11 +283,74 @@ test("silence alerts are folded, and an outage has one duration", async t => {
   await visit(t, "silent-topics");
   await page.click("Nodes");
   const text = await textOf("body");
-  assert.match(text, /node 2 is unreachable[^]*40 topics are silent/);
+  assert.match(text, /40 topics are silent[^]*node 2 is unreachable/);
   const [inAlert, ...others] = text.match(/for \d+ \w+/g);
   assert.deepEqual(others, [inAlert]);
-  await tab.value(`document.querySelector("#alerts summary").click()`);
+  await tab.value(`document.querySelector("#alerts .topic_silent summary").click()`);
   await page.shows("lab/room39/freezer");
+});
+
+test("no banner pushes an alert about a topic out of view", async t => {
+  const { scene } = await visit(t, "healthy");
+  const alertsOf = (alert, length, text) => Array.from({ length }, (_, i) => ({ alert, about: `${i}`, text: `${alert} ${i} ${text}` }));
+  const kinds = ["value_out_of_range", "value_unreadable", "topic_silent"];
+  const locked = alertsOf("queue_locked", 10, "has a long text ".repeat(15)).map(alert => ({ ...alert, since_ms: scene.now + 1 }));
+  for (const length of [2, 500]) {
+    scene.moreAlerts = [...locked, ...kinds.flatMap(kind => alertsOf(kind, length, "on lab/room1/freezer since yesterday"))];
+    await page.shows(length === 2 ? "topic_silent 1" : "500 values are out of range");
+    for (const [width, height] of [[1366, 650], [390, 660]]) {
+      await tab.resize(width, height);
+      const visible = await tab.value(`[...document.querySelectorAll("#alerts :is(li, details)")].filter(banner => {
+        const { left, bottom } = banner.getBoundingClientRect();
+        return banner.contains(document.elementFromPoint(left + 20, bottom - 3));
+      }).map(banner => banner.className).filter(kind => kind !== "queue_locked")`);
+      assert.deepEqual(visible, kinds.flatMap(kind => (length === 2 ? [kind, kind] : [kind])), `${length} at ${width}`);
+    }
+  }
+});
+
+test("outage banners agree with the header", async t => {
+  const stale = [
+    { alert: "node_down", about: "node 1", text: "node 1 is unreachable" },
+    { alert: "no_quorum", about: "a", text: "9 of 16 shards have no quorum" },
+    { alert: "no_quorum", about: "b", text: "16 of 16 shards have no leader" },
+    { alert: "no_quorum", about: "c", text: "3 of 16 shards have no quorum" },
+  ];
+  for (const [name, expected] of Object.entries({
+    healthy: [],
+    electing: ["node 2 is unreachable"],
+    "no-quorum": ["16 of 16 shards have no quorum", "node 2 is unreachable", "node 3 is unreachable"],
+  })) {
+    const { scene } = await visit(t, name);
+    scene.moreAlerts = [...stale, { alert: "topic_silent", text: "the latest response" }];
+    await page.shows("the latest response");
+    assert.deepEqual(await tab.value(`[...document.querySelectorAll("#alerts .cluster bdi")].map(text => text.textContent).sort()`), expected);
+  }
+});
+
+test("the nodes' alerts for one cause are one banner with their total", async t => {
+  const { scene } = await visit(t, "healthy");
+  const dropped = (about, number) => ({ alert: "messages_dropped", about, text: `dropped, ${number} in the last minute, most recently for client "7"` });
+  scene.moreAlerts = [dropped("node 3, session_ended", 1500), dropped("node 1, session_ended", 3500), dropped("node 1", 9)];
+  await page.shows('5000 in the last minute, most recently for client "7"', "on nodes 1 and 3", " 9 in the last minute");
+  assert.equal(await countOf("#alerts li"), 2);
+});
+
+test("the times in an alert are in the browser's time zone, unless they are quoted", async t => {
+  await tab.tell("Emulation.setTimezoneOverride", { timezoneId: "Asia/Kolkata" });
+  t.after(() => tab.tell("Emulation.setTimezoneOverride", { timezoneId: "" }));
+  const { scene } = await visit(t, "healthy");
+  const [year, topic] = [new Date().getFullYear(), '"a\\"/2020-01-08T13:00:00Z"'];
+  scene.moreAlerts = [{ alert: "topic_silent", text: `${topic} at ${year}-06-08T20:00:00.250Z and 2020-01-08T13:00:00Z` }];
+  await page.shows(`${topic} at 9 Jun, 01:30:00 and 8 Jan 2020, 18:30:00`);
+});
+
+test("a phone shows the failure tolerance", async t => {
+  for (const [name, text] of [["healthy", "Tolerates 1 node failure"], ["single", "has no failover"]]) {
+    await visit(t, name);
+    await tab.resize(390, 660);
+    await page.shows(text);
+  }
 });
 
 test("user interactions", async t => {

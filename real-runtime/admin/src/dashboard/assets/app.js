@@ -1,6 +1,6 @@
 // Polls the cluster state once a second, and renders the header and the selected view.
 
-import { showAlerts } from "./alerts.js";
+import { AlertBanners } from "./alerts.js";
 import { fetchJson, TokenError, RequestError } from "./api.js";
 import { Charts } from "./charts.js";
 import { normalize } from "./cluster.js";
@@ -42,6 +42,7 @@ let last = null; // the latest response and its arrival time
 let hasCounted = false; // whether the device problems were counted at least once
 let wakeUp = () => {};
 
+const banners = new AlertBanners($("alerts"));
 const history = new History();
 const charts = new Charts($("charts"), $("when"));
 /**
@@ -129,7 +130,7 @@ function show(response) {
   $("picture").hidden = false;
   tabs.setAvailable("shards", response.shards.length > 0);
   showStatus(response);
-  showAlerts($("alerts"), response);
+  banners.show(response);
   panels[tabs.name].show?.(response);
 }
 

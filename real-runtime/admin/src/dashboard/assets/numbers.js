@@ -89,6 +89,20 @@ export const time = ms => seconds.format(ms);
 export const since = ms =>
   (new Date(ms).toDateString() === new Date().toDateString() ? clock : day).format(ms);
 
+/** A time in UTC, or quoted text, which may be a topic or a payload that looks like a time. */
+const UTC_OR_QUOTED = /"(?:[^"\\]|\\.)*"|\b(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/g;
+
+/**
+ * Converts the times in a node's text to the browser's time zone.
+ * @param {string} text
+ */
+export const withLocalTimes = text =>
+  text.replace(UTC_OR_QUOTED, (match, utc) => {
+    const at = new Date(utc);
+    if (Number.isNaN(at.getTime())) return match;
+    return at.getFullYear() === new Date().getFullYear() ? moment(at) : fullMoment(at);
+  });
+
 /** Joins items as in prose: "1", "1 and 2", "1, 2 and 3". */
 export const listed = items =>
   items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1)}`;

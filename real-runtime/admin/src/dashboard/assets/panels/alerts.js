@@ -2,7 +2,7 @@
 
 import { make, untrusted } from "../dom.js";
 import { Listing } from "../listing.js";
-import { moment } from "../numbers.js";
+import { moment, withLocalTimes } from "../numbers.js";
 import { badge, WRAP } from "../tables.js";
 import { alertDestinations } from "./destinations.js";
 import { silenceRules } from "./silence.js";
@@ -15,7 +15,7 @@ const COLUMNS = [
     cell: ({ state }) => (state === "over" ? badge("good", "resolved") : badge("error", "fired")),
   },
   { name: "Alert", cell: record => make("code", record.alert) },
-  { name: "Text", attributes: WRAP, cell: record => make("span", untrusted(record.text, Infinity)) },
+  { name: "Text", attributes: WRAP, cell: record => make("span", untrusted(withLocalTimes(record.text ?? ""), Infinity)) },
   { name: "Reporter", priority: 2, cell: record => `node ${record.node}` },
 ];
 

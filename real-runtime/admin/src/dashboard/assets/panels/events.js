@@ -3,7 +3,7 @@
 import { fetchJson } from "../api.js";
 import { isDialogOpen } from "../dialog.js";
 import { make, setText, untrusted } from "../dom.js";
-import { moment, plural, time } from "../numbers.js";
+import { moment, plural, time, withLocalTimes } from "../numbers.js";
 import { badge, headerCell, isInUse, link, scrollable, setRows, tableRow, WRAP } from "../tables.js";
 import { choice, matches, searchField } from "../toolbar.js";
 import { showDevice } from "./device.js";
@@ -79,7 +79,7 @@ function split({ event, text }) {
   const fields = [...text.matchAll(FIELD)];
   const [client, why] = ["client", "why"].map(name => fields.find(field => field[1] === name));
   const value = field => field && (field[3] ?? unescaped(field[2]));
-  const message = text.slice(0, fields[0]?.index);
+  const message = withLocalTimes(text.slice(0, fields[0]?.index));
   // The label of an incident replaces its message.
   const cause = !why ? message : INCIDENTS[event] ? value(why) : `${message}: ${value(why)}`;
   const others = fields.filter(field => field !== client && field !== why && field[0] !== " suppressed=0");
