@@ -353,6 +353,13 @@ test("a phone shows the failure tolerance", async t => {
   }
 });
 
+test("names that differ only in invisible characters look different", async t => {
+  await visit(t, "healthy");
+  const names = JSON.stringify(["a b", "a ", " a", "a\u00a0", "a\u200b"]);
+  const shown = await inModule("dom", `${names}.map(name => module.untrusted(name).textContent)`);
+  assert.deepEqual(shown, ["a b", '"a "', '" a"', '"a\u00a0"', "a\\u200b"]);
+});
+
 test("user interactions", async t => {
   const server = await serve("healthy");
   t.after(() => server.close());

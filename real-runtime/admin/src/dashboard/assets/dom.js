@@ -32,15 +32,20 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** Control and bidirectional formatting characters, which could reorder or hide adjacent text. */
-const INVISIBLE = /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
+/** Control, zero-width and bidirectional formatting characters, which could reorder or hide adjacent text. */
+const INVISIBLE = /[\u0000-\u001f\u007f-\u009f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060\u2066-\u2069\ufeff]/g;
 const ESCAPES = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 const TEXT_MAX = 400; // characters; longer text is truncated to keep layout fast
 
+/**
+ * Quotes text that is blank, or begins or ends with a space, so that it differs visibly from its trimmed twin.
+ * @param {string} text
+ */
+const quoteSpaces = text => (!text.trim() || /^\p{Zs}|\p{Zs}$/u.test(text) ? `"${text}"` : text);
+
 /** Renders client-supplied text in isolation, so that its direction and length cannot affect other content. */
 export function untrusted(text, lengthMax = TEXT_MAX) {
-  text = String(text ?? "");
-  if (!text.trim()) text = `"${text}"`; // quotes make blank text visible
+  text = quoteSpaces(String(text ?? ""));
   const whole = readable(text.slice(0, 4000));
   const shown =
     text.length > lengthMax ? `${readable([...text.slice(0, lengthMax)].slice(0, -1).join(""))}…` : whole;
@@ -50,6 +55,12 @@ export function untrusted(text, lengthMax = TEXT_MAX) {
 /** Renders client-supplied text in full, with its line breaks and tabs. */
 export const untrustedBlock = text =>
   make("pre", { class: "payload", tabindex: 0 }, text.replace(/[^\n\t]+/g, readable));
+
+/**
+ * Renders a client identifier, topic or filter in full.
+ * @param {string} name
+ */
+export const untrustedName = name => untrustedBlock(quoteSpaces(name));
 
 /** Renders a message of the API, which may quote client-supplied text, as a sentence. */
 export const sentence = text =>

@@ -2,7 +2,7 @@
 
 import { fetchJson, RequestError, send } from "../api.js";
 import { openDetails, openForm } from "../dialog.js";
-import { make, sentence, untrusted, untrustedBlock } from "../dom.js";
+import { make, sentence, untrusted, untrustedName } from "../dom.js";
 import { adminButton } from "../login.js";
 import { ago, bytes, count, duration, plural } from "../numbers.js";
 import { age, badge, button, optional, properties } from "../tables.js";
@@ -41,7 +41,7 @@ export const showDevice = (id, trace) =>
     if (!known) throw errors[0] ?? results[0].reason;
     return {
       content: [
-        untrustedBlock(id),
+        untrustedName(id),
         device?.problem && problemSummary(device),
         properties({
           User: optional(known.user) ?? "anonymous",

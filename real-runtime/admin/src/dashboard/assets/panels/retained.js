@@ -2,7 +2,7 @@
 
 import { fetchJson, send } from "../api.js";
 import { InputError, openDetails, openForm, withWarnings } from "../dialog.js";
-import { make, untrusted, untrustedBlock } from "../dom.js";
+import { make, untrusted, untrustedBlock, untrustedName } from "../dom.js";
 import { textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
@@ -45,7 +45,7 @@ const showMessage = (topic, trace) =>
     const message = await fetchJson("retained/message", { topic });
     return {
       content: [
-        untrustedBlock(topic),
+        untrustedName(topic),
         properties({
           Publisher: optional(message.publisher || null),
           Arrived: message.arrived_ms ? `${moment(message.arrived_ms)} (${ago(message.age_s)})` : "unknown",

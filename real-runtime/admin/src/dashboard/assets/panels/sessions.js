@@ -2,7 +2,7 @@
 
 import { fetchJson, send } from "../api.js";
 import { openDetails, openForm } from "../dialog.js";
-import { make, untrusted, untrustedBlock } from "../dom.js";
+import { make, untrusted, untrustedName } from "../dom.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { bytes, count, duration, plural, since } from "../numbers.js";
@@ -86,7 +86,7 @@ const showSession = (id, trace) =>
     const stuckTitle = stuck_on && `${plural(stuck_on.closes, "connection")} ended when this message was sent again`;
     return {
       content: [
-        untrustedBlock(id),
+        untrustedName(id),
         properties({
           ...(group ? groupProperties(session) : sessionProperties(session)),
           Queued: `${plural(messages, "message")}, ${bytes(session.bytes)}`,

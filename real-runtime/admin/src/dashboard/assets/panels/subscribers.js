@@ -2,7 +2,7 @@
 
 import { fetchJson } from "../api.js";
 import { openDetails } from "../dialog.js";
-import { make, untrusted, untrustedBlock } from "../dom.js";
+import { make, untrusted, untrustedName } from "../dom.js";
 import { count, plural } from "../numbers.js";
 import { NUMBER, optional, titledTable } from "../tables.js";
 
@@ -30,7 +30,7 @@ export const showSubscribers = ({ filter, subscribers }) =>
     const warning = `Not all sessions were searched. The filter has ${count(subscribers)} in all.`;
     return {
       content: [
-        untrustedBlock(filter),
+        untrustedName(filter),
         titledTable(plural(found.length, "subscriber"), COLUMNS, found),
         !isComplete && make("p", { class: "caution" }, warning),
       ],
