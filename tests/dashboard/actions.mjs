@@ -30,6 +30,9 @@ const TESTS = {
   async "only the admin token enables actions"() {
     const client = await cluster.accepted(html("observed"));
     await page.shows("This node requires a token", "lab/admin-token");
+    await page.fill({ token: "wrong" });
+    await tab.press("Enter");
+    await page.shows("The token is missing or wrong.");
     await page.fill({ token: MONITOR_TOKEN });
     await tab.press("Enter");
     await page.click("Clients");
@@ -39,6 +42,7 @@ const TESTS = {
     assert.ok((await countOf("[data-admin]:disabled[title*='Log in']")) > 5);
     assert.equal(await countOf("[data-admin]:enabled"), 0);
     await page.click("Use admin token");
+    await page.shows("admin-token", "quorate-dev");
     for (const token of [MONITOR_TOKEN, "wrong"]) {
       await page.fill({ token });
       await page.click("Log in");
@@ -207,6 +211,30 @@ const TESTS = {
     await page.doesNotList(group);
   },
 
+  async "sessions: a queue in all shards shows its oldest messages, and its deletion has one confirmation and one banner"() {
+    const logger = await cluster.accepted("logger", PERSISTENT);
+    assert.equal(await logger.subscribe("rooms/#"), GRANTED);
+    await logger.end();
+    const sensor = await cluster.accepted("publisher");
+    const topics = Array.from({ length: 120 }, (_, i) => `rooms/${i}`);
+    // Only the order of the first messages matters. Each shard gets more than the page shows.
+    for (const topic of topics.slice(0, 20)) assert.ok(await sensor.publish(topic, "1"));
+    assert.ok((await Promise.all(topics.slice(20).map(topic => sensor.publish(topic, "1")))).every(Boolean));
+    await page.click("Sessions");
+    await page.click("logger", "logger");
+    await page.shows("The oldest 20 of 120 queued messages");
+    const shown = await tab.value(`[...document.querySelectorAll("dialog [data-label=Topic]")].map(cell => cell.textContent)`);
+    assert.deepEqual(shown, topics.slice(0, 20));
+    await tab.value(`[1, 2].forEach(() => [...document.querySelectorAll("dialog button")].find(button => button.textContent === "Delete").click())`);
+    await page.shows("Delete the session?");
+    await read("session?id=logger"); // takes as long as the second click's request
+    assert.equal(await countOf("dialog[role=alertdialog]"), 1);
+    await page.submit("Delete session");
+    // The message of an earlier test's session may also count.
+    await tab.until(`/session ended.*, 12[01] in the last minute/.test(document.querySelector("#alerts").innerText)`);
+    assert.equal((await tab.value(`document.querySelector("#alerts").innerText`)).match(/session ended/g).length, 1);
+  },
+
   async "publish: text and binary payloads"() {
     const subscriber = await cluster.accepted("subscriber", { node: 3 });
     assert.equal(await subscriber.subscribe("sent/#"), GRANTED);
@@ -244,7 +272,7 @@ const TESTS = {
     await page.submit("Delete message");
     await page.click("Delete by filter");
     await page.fill({ filter: `a/${html("many")}/#` });
-    await page.click("Delete messages");
+    await page.doubleClick("Delete messages");
     await page.shows("This deletes 60 retained messages");
     assert.match(await page.submit("Delete messages"), /\b60 retained messages/);
     await page.doesNotList(many[0]);
@@ -436,6 +464,9 @@ const TESTS = {
     await page.click("Settings");
     await assertSearchFindsOne("limits", limit);
     await page.click("Change", limit);
+    await page.fill({ value: "99999999999" });
+    await page.click("Change limit");
+    await page.shows("“Value” is too large.");
     await page.submit("Change limit", { value: "1" });
     await eventually("node 2 applies the limit", async () =>
       (await read("limits", 2)).items.some(({ name, value }) => name === limit && value === 1),

@@ -33,6 +33,18 @@ export class Page {
     );
   }
 
+  /** Double-clicks the button with this label, so slowly that the page can react to the first click. */
+  async doubleClick(label) {
+    for (const clickCount of [1, 2]) {
+      const { x, y } = await this.tab.until(
+        `[...${SCOPE}.querySelectorAll("button:enabled")].find(button => button.textContent === ${json(label)} && button.offsetParent).getBoundingClientRect().toJSON()`,
+      );
+      for (const type of ["mousePressed", "mouseReleased"])
+        await this.tab.tell("Input.dispatchMouseEvent", { type, x: x + 5, y: y + 5, button: "left", clickCount });
+      await this.tab.until(`!document.querySelector("dialog [aria-busy]")`);
+    }
+  }
+
   /** Fills in the topmost dialog's fields by name. */
   async fill(values) {
     for (const [name, value] of Object.entries(values)) {

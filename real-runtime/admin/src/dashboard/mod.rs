@@ -73,6 +73,7 @@ const FILES: &[StaticAsset] = files! {
     "plot/paint.js": SCRIPT,
     "plot/timeplot.js": SCRIPT,
     "problems.js": SCRIPT,
+    "refusals.js": SCRIPT,
     "ring.js": SCRIPT,
     "status.js": SCRIPT,
     "style.css": STYLE,

@@ -69,7 +69,8 @@ export async function request(path, { method = "GET", query = {}, body, token, a
   // The error page of a reverse proxy is not JSON.
   const { error } = await response.json().catch(() => ({}));
   const { status } = response;
-  if (status === 401) throw new TokenError(error ?? "the token is missing or wrong");
+  // The advice to send a header is for programs.
+  if (status === 401) throw new TokenError(error?.replace(/; send the token .*/, "") ?? "the token is missing or wrong");
   throw error ? Object.assign(new ApiError(error), { status }) : new RequestError(`the node returned status ${status}`);
 }
 

@@ -2,6 +2,7 @@
 
 import { RequestError } from "./api.js";
 import { $, make, sentence, setText } from "./dom.js";
+import { describeRefusal } from "./refusals.js";
 
 const NOTICE_MS = 10000;
 
@@ -23,6 +24,7 @@ export function closeDialogs() {
  * With `staysOpen`, the result of `run` appears inside the form instead.
  *
  * With `preview`, the first submission of some values only shows its result, and the second one calls `run`.
+ * An empty result needs no confirmation.
  *
  * @param {{
  *   title: string, text?: string | (string | Node)[], fields?: Node[], submit: string,
@@ -31,6 +33,8 @@ export function closeDialogs() {
  * }} form
  */
 export function openForm({ title, text, fields = [], submit, isDestructive = false, staysOpen = false, preview, run }) {
+  // A button that loads the text of its form first can be pressed again meanwhile.
+  if ([...document.querySelectorAll("dialog[open] > h2")].some(heading => heading.textContent === title)) return;
   const error = make("p", { class: "error", role: "alert" });
   const result = make("div", { class: "result", role: "status" });
   const description = text && make("p", { id: `dialog-${++lastId}` }, ...[text].flat());
@@ -49,8 +53,9 @@ export function openForm({ title, text, fields = [], submit, isDestructive = fal
     result.replaceChildren();
     try {
       const values = Object.fromEntries(new FormData(form));
-      if (preview && previewed !== JSON.stringify(values)) {
-        result.append(...(await preview(values)), ` Press “${submit}” again to confirm.`);
+      const effects = preview && previewed !== JSON.stringify(values) ? await preview(values) : [];
+      if (effects.length) {
+        result.append(make("p", ...effects, ` Press “${submit}” again to confirm.`));
         previewed = JSON.stringify(values);
         // Enter must not confirm the previewed action by accident.
         return cancel.focus();
@@ -62,8 +67,8 @@ export function openForm({ title, text, fields = [], submit, isDestructive = fal
       document.dispatchEvent(new Event("quorate-change"));
     } catch (cause) {
       // The user may have closed the dialog while the request was in flight.
-      if (dialog.open) setText(error, sentence(cause.message));
-      else showNotice(make("span", { class: "error" }, `${title} failed: ${sentence(cause.message)}`));
+      if (dialog.open) setText(error, describeRefusal(cause, form));
+      else showNotice(make("span", { class: "error" }, `${title} failed: ${describeRefusal(cause, form)}`));
       if (!(cause instanceof RequestError || cause instanceof InputError)) throw cause;
     } finally {
       form.ariaBusy = null;
@@ -100,9 +105,18 @@ function openDialog(title, attributes, ...content) {
   const dialog = make("dialog", attributes, { "aria-labelledby": heading.id }, heading, ...content);
   // Removal also discards any password that was typed.
   dialog.addEventListener("close", () => dialog.remove());
+  // The second half of a double click must not confirm what the first half has only just shown.
+  dialog.addEventListener("click", ignoreDoubleClick, { capture: true });
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
+}
+
+/** @param {MouseEvent} event */
+function ignoreDoubleClick(event) {
+  if (event.detail < 2 || !event.target.closest("button")) return;
+  event.preventDefault();
+  event.stopPropagation();
 }
 
 const closeButton = (label, attributes) =>
