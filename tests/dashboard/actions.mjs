@@ -304,6 +304,12 @@ const TESTS = {
     const client = await cluster.accepted(id);
     await page.click("Rules");
     await page.click("Add rule");
+    await page.fill({ access: "deny", filter: "test/#" });
+    await page.click("Add rule");
+    await page.shows("all access is denied, which locks", "again to confirm");
+    await page.fill({ access: "allow", filter: "a/#/b" });
+    await page.click("Add rule");
+    await page.shows("“Topic filter” is invalid");
     await page.submit("Add rule", { filter: "#" });
     await page.click("Add rule");
     await page.submit("Add rule", { access: "deny", filter: topic, user: LAB.username, client: id, position: "1" });
@@ -482,10 +488,10 @@ const TESTS = {
     const client = await cluster.accepted("reloaded");
     // The replicated rule that allows everything would precede the rule of the file.
     await page.click("Rules");
-    await page.click("Remove", "forbidden");
-    await page.submit("Remove rule");
     await page.click("Remove", "#");
-    await page.shows("It is the last rule");
+    await page.shows("This leaves no allow rule");
+    assert.match(await page.submit("Remove rule"), /all access is denied/);
+    await page.click("Remove", "forbidden");
     await page.submit("Remove rule");
     await eventually("the publish is denied", async () => !(await client.publish("file/rule", "")));
     const rule = `[[acl]]\naccess = "allow"\naction = "all"\nfilter = "file/#"\n`;

@@ -153,6 +153,8 @@ fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
     let mut logger = resume(address, "logger", ("alice", "one"));
     assert_eq!(logger.try_subscribe("lab/#"), 0x80);
     node.expect_log("no rule matches");
+    let denied = dir.run("acl add deny all test/# --config 1.toml");
+    assert!((denied.stdout + &denied.stderr).contains("the queued messages (4) are locked"));
     dir.succeed("acl add allow all lab/# --config 1.toml");
     for reading in ["1", "2"] {
         assert_eq!(logger.take_message().payload, reading);

@@ -22,18 +22,22 @@ pub fn shadowed_rules(acl: &[AclRule]) -> Vec<String> {
             candidates.filter(|other| covers(acl, &acl[*other], rule, *action)).min()
         };
         let shadows: Option<Vec<usize>> = rule.action.actions().iter().map(first_covering).collect();
-        warnings.extend(shadows.map(|shadows| warning(acl, index, shadows)));
+        let describe = |shadows| format!("[[acl]] {}", warning(acl, index, shadows, "move it up"));
+        warnings.extend(shadows.map(describe));
         earlier.entry((user, client)).or_default().push(index);
     }
     warnings
 }
 
-/// Returns a warning if the rule at `index` is shadowed. Rules are numbered from 1.
+/// Returns a warning if the replicated rule at `index` is shadowed. Rules are numbered from 1.
 pub fn shadow_warning(acl: &[AclRule], index: usize) -> Option<String> {
     let first_covering =
         |action: &Action| (0..index).find(|other| covers(acl, &acl[*other], &acl[index], *action));
     let shadows: Option<Vec<usize>> = acl[index].action.actions().iter().map(first_covering).collect();
-    Some(warning(acl, index, shadows?))
+    let shadows = shadows?;
+    // A replicated rule cannot be moved.
+    let reorder = format!("remove it, and add it again at position {}", shadows.iter().min()? + 1);
+    Some(warning(acl, index, shadows, &reorder))
 }
 
 /// Returns a warning if the rule at `index` allows an action on all topics for which a later rule
@@ -56,19 +60,16 @@ fn literal(pattern: Option<&str>) -> Option<&str> {
     pattern.filter(|pattern| !pattern.contains('*'))
 }
 
-fn warning(acl: &[AclRule], index: usize, mut shadows: Vec<usize>) -> String {
+fn warning(acl: &[AclRule], index: usize, mut shadows: Vec<usize>, reorder: &str) -> String {
     shadows.dedup();
     let rule = &acl[index];
     let verb = |rule: &AclRule| if rule.access == AclAccess::Allow { "allow" } else { "deny" };
     let name = |at: usize| format!("number {} ({} {:?})", at + 1, verb(&acl[at]), acl[at].filter);
     let is_redundant = shadows.iter().all(|other| acl[*other].access == rule.access);
-    let remedy = if is_redundant { "remove it" } else { "the first match decides, so move it up" };
+    let remedy =
+        if is_redundant { "remove it".to_owned() } else { format!("the first match decides, so {reorder}") };
     let shadows: Vec<String> = shadows.into_iter().map(name).collect();
-    format!(
-        "[[acl]] rule {} never applies: it is shadowed by {}; {remedy}",
-        name(index),
-        shadows.join(" and ")
-    )
+    format!("rule {} never applies: it is shadowed by {}; {remedy}", name(index), shadows.join(" and "))
 }
 
 /// Whether `wide` matches every request for `action` that `narrow` matches.
@@ -102,7 +103,7 @@ fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{AclRule, shadowed_rules};
+    use super::{AclRule, shadow_warning, shadowed_rules};
 
     /// Parses a rule from `ACCESS ACTION FILTER [KEY=VALUE]`.
     fn rule(text: &str) -> AclRule {
@@ -152,5 +153,7 @@ mod tests {
             "[[acl]] rule number 4 (allow \"c\") never applies: it is shadowed by number 1 (allow \"#\"); remove it",
         ];
         assert_eq!(shadowed_rules(&acl), expected);
+        let replicated = shadow_warning(&acl, 2).expect("the rule is shadowed");
+        assert!(replicated.starts_with("rule number 3") && replicated.ends_with("again at position 1"));
     }
 }

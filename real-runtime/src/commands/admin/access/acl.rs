@@ -133,10 +133,11 @@ fn remove(
     let rule = rules.iter().find(|rule| rule.id == Some(id));
     let description = rule.map(|rule| format!(" ({})", describe(rule))).unwrap_or_default();
     let mut action = format!("remove rule {id}{description}");
-    if rule.is_some() && rules.len() == 1 {
+    if rule.is_some() && !rules.iter().any(|rule| rule.id != Some(id) && rule.access == AclAccess::Allow) {
         let messages = count_queued(api)?;
-        action +=
-            &format!(", the last one, which denies all access and locks {messages} until you add a rule");
+        action += &format!(
+            " and leave no allow rule, which denies all access and locks {messages} until you add one"
+        );
         if confirmation.yes {
             write_stderr(&format!("note: this will {}\n", plain(&action)));
         }

@@ -71,6 +71,7 @@ const addRule = defaultAccess =>
     ],
     submit: "Add rule",
     isDestructive: defaultAccess !== "deny",
+    preview: async ({ access }) => (access === "deny" ? lockoutWarning() : []),
     run: async ({ user, client, anonymous, position, ...rule }) => {
       const body = {
         ...rule,
@@ -83,18 +84,21 @@ const addRule = defaultAccess =>
     },
   });
 
-/** Warns if the only rule is about to be removed. The list on the page may be filtered. */
-async function lastRuleWarning() {
-  const rules = await fetchJson("acl", { limit: 1 }).catch(() => null);
-  if (rules?.total !== 1) return [];
-  const text = ` It is the last rule. Until you add one, all access is denied, which locks ${await queuedMessages()}.`;
+/**
+ * Warns if a change leaves no allow rule. The list on the page may be filtered or out of date.
+ * @param {number} [removedId]
+ */
+async function lockoutWarning(removedId) {
+  const rules = await fetchJson("acl", { limit: 1000 }).catch(() => null);
+  if (!rules || rules.next_cursor || rules.items.some(rule => rule.id !== removedId && rule.access === "allow")) return [];
+  const text = ` This leaves no allow rule. Until you add one, all access is denied, which locks ${await queuedMessages()}.`;
   return [make("span", { class: "caution" }, text)];
 }
 
 const removeRule = async rule =>
   openForm({
     title: "Remove the rule?",
-    text: ["The rule is: ", ...describe(rule), ". Its removal also applies to connected clients.", ...(await lastRuleWarning())],
+    text: ["The rule is: ", ...describe(rule), ". Its removal also applies to connected clients.", ...(await lockoutWarning(rule.id))],
     submit: "Remove rule",
     isDestructive: true,
     run: async () => withWarnings(await send("DELETE", "acl", { query: { id: rule.id } }), "Removed the rule."),

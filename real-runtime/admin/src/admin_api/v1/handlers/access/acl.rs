@@ -12,7 +12,7 @@ use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::PageQuery;
 use quorate_common::admin_types::v1::access::{
-    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RulePage, RuleQuery, SettingSource,
+    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RulePage, RuleQuery, SettingSource, SettingsChanged,
 };
 use quorate_common::config::{self, ANONYMOUS, AclAccess, AclRule};
 use quorate_node::access::bans::BanIndex;
@@ -48,6 +48,7 @@ pub(in crate::admin_api::v1) async fn add(
 ) -> ChangeReply {
     let rule = parse(&request)?;
     call.audit(json!({ "rule": rule, "position": request.position }));
+    let denies_all = Cell::new(false);
     let changed = commit(&call, |files, settings, changed| {
         let mut list = RuleList::read(settings).unwrap_or_default();
         let last = list.rules.len() + 1;
@@ -66,11 +67,12 @@ pub(in crate::admin_api::v1) async fn add(
         changed.id = Some(list.insert(position - 1, rule.clone()).to_string());
         let after: Vec<AclRule> =
             list.rules.iter().map(|stored| &stored.rule).chain(&*files.acl).cloned().collect();
+        denies_all.set(!allows_any(&after));
         changed.warnings.extend(config::shadow_warning(&after, position - 1));
         changed.warnings.extend(config::overridden_denial_warning(&after, position - 1));
         Ok(vec![list.entry()])
     });
-    changed.await.map(Json)
+    Ok(Json(warn_of_lockout(&call, changed.await?, denies_all.get()).await))
 }
 
 pub(in crate::admin_api::v1) async fn remove(
@@ -79,24 +81,33 @@ pub(in crate::admin_api::v1) async fn remove(
     (): (),
 ) -> ChangeReply {
     call.audit(json!({ "id": id }));
-    let is_last = Cell::new(false);
+    let denies_all = Cell::new(false);
     let changed = commit(&call, |files, settings, _| {
         let mut list = RuleList::read(settings).unwrap_or_default();
         let index = list.rules.iter().position(|stored| stored.id == id).ok_or_else(|| {
             ApiError::not_found(format!("no replicated rule has the identifier {id}; see `quorate acl list`"))
         })?;
         call.audit(json!({ "rule": list.rules.remove(index).rule }));
-        is_last.set(list.rules.is_empty() && files.acl.is_empty());
+        denies_all.set(!allows_any(list.rules.iter().map(|stored| &stored.rule).chain(&*files.acl)));
         Ok(vec![list.entry()])
     });
-    let mut changed = changed.await?;
-    if is_last.get() {
-        let count = count_queued(&call).await.map(|count| format!(" ({count})")).unwrap_or_default();
+    Ok(Json(warn_of_lockout(&call, changed.await?, denies_all.get()).await))
+}
+
+fn allows_any<'r>(rules: impl IntoIterator<Item = &'r AclRule>) -> bool {
+    rules.into_iter().any(|rule| rule.access == AclAccess::Allow)
+}
+
+/// Adds a warning with the number of locked messages if the rules now deny all access.
+async fn warn_of_lockout(call: &ApiCall, mut changed: SettingsChanged, denies_all: bool) -> SettingsChanged {
+    if denies_all {
+        let count = count_queued(call).await.map(|count| format!(" ({count})")).unwrap_or_default();
         changed.warnings.push(format!(
-            "no rule is left, so all access is denied and the queued messages{count} are locked until you add one"
+            "there is no allow rule, so all access is denied and the queued messages{count} are locked until \
+             you add one"
         ));
     }
-    Ok(Json(changed))
+    changed
 }
 
 pub(in crate::admin_api::v1) async fn test(
