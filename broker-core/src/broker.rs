@@ -416,12 +416,15 @@ impl Broker for Node {
             }
             Input::Persisted { write } => self.routing.on_persisted(write, &mut self.gateway),
             Input::SnapshotStored { .. } => self.routing.on_snapshot(true),
-            Input::PeerUp { peer } => self.routing.on_peer_up(peer, &mut self.gateway),
+            Input::PeerUp { peer } => {
+                self.routing.on_peer_up(peer, &mut self.gateway);
+                self.archiver.iter_mut().for_each(|archiver| archiver.on_peer_up(self.now));
+            }
             Input::PeerFrame { peer, frame } => self.routing.on_peer_frame(peer, &frame, &mut self.gateway),
             Input::PeerDown { peer } => {
                 self.gateway.clear_peer_problems(peer);
                 self.routing.on_peer_down(peer, &mut self.gateway);
-                self.archiver.iter_mut().for_each(|archiver| archiver.on_peer_down(peer));
+                self.archiver.iter_mut().for_each(|archiver| archiver.on_peer_down(self.now, peer));
             }
             Input::ChangeMembers { request, change } => {
                 self.routing.on_change(request, change, &mut self.gateway);

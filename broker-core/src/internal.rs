@@ -57,6 +57,7 @@ pub mod archive {
         OpenRequest, QueryChunk, ReadJob, SealedUsage, StoreJob, StoreReply, StoreResult, StoreUsage,
         WriteJob, WriteReply,
     };
+    pub use crate::archive::tail::{TailDemand, TailLength, TailPage, TailRequest};
 }
 
 pub mod architecture {
@@ -135,6 +136,11 @@ pub mod shard {
 
 pub mod topic {
     pub use crate::topic::*;
+}
+
+/// The rules for the values of readings, and their findings.
+pub mod values {
+    pub use crate::values::*;
 }
 
 /// The driver's interface to message segments.

@@ -125,6 +125,7 @@ mod raft;
 mod replication;
 mod shard;
 mod topic;
+mod values;
 #[cfg(feature = "simulation")]
 mod variants;
 

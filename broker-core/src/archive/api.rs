@@ -93,6 +93,8 @@ pub enum ArchiveTimer {
     Call,
     /// A query asks the copies again, or stops waiting.
     Query,
+    /// The state of the value rules is reviewed, or loaded again.
+    Values,
 }
 
 /// An operator's request, which any member accepts. Filters are valid, and [recordable](super::policy::can_record).

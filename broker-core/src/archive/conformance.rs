@@ -12,6 +12,7 @@ use super::row::{Row, RowRange};
 use super::store::{
     OpenRequest, ReadJob, StoreJob, StoreReply, StoreResult, StoreUsage, WriteJob, WriteReply,
 };
+use super::tail::{TailDemand, TailRequest};
 use crate::base::rng::Rng;
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ pub fn check(store: &mut dyn TestedStore) {
     let tests = [
         rows_and_state_persist,
         foreign_rows_are_skipped,
+        tails_have_the_latest_rows,
         purges_are_exact,
         purges_use_measured_times,
         damage_becomes_a_gap,
@@ -87,6 +89,54 @@ fn foreign_rows_are_skipped(store: &mut dyn TestedStore) {
     let foreign = vec![twin.clone(), Row { id: -2, payload: "other".into(), ..recorded[1].clone() }];
     assert_eq!(write(store, WriteJob::Insert { rows: foreign, skips_recorded: true }).added, 1);
     assert_eq!(write(store, WriteJob::Insert { rows: vec![twin], skips_recorded: false }).added, 1);
+}
+
+fn tails_have_the_latest_rows(store: &mut dyn TestedStore) {
+    /// Demands this many rows of each topic except `lab/1`.
+    #[derive(Debug)]
+    struct LastRows(usize);
+    impl TailDemand for LastRows {
+        fn selects(&self, topic: &str) -> bool {
+            topic != "lab/1"
+        }
+
+        fn is_satisfied(&self, _: &str, rows: &[Row]) -> bool {
+            rows.len() >= self.0
+        }
+    }
+    let all = rows(900, 4_000);
+    // The rows of the second part are late, so they lie between those of the first.
+    for part in [&all[..700], &all[800..], &all[700..800]] {
+        write(store, WriteJob::Insert { rows: part.to_vec(), skips_recorded: false });
+    }
+    for (rows, since_ms, expected) in
+        [(1, NOW_MS, 1), (50, NOW_MS, 50), (1, all[600].arrived_ms, 100), (999, NOW_MS, 300)]
+    {
+        let (mut request, mut found) =
+            (TailRequest { demand: Arc::new(LastRows(rows)), since_ms, after: None }, Vec::new());
+        loop {
+            let Ok(StoreReply::Tails(page)) = store.run(StoreJob::Read(ReadJob::Tails(request.clone())))
+            else {
+                panic!("the store cannot read tails")
+            };
+            found.extend(page.rows);
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        let tails = Vec::from_iter(found.chunk_by(|a, b| a.topic == b.topic));
+        assert_eq!(Vec::from_iter(tails.iter().map(|tail| &*tail[0].topic)), ["lab/0", "lab/2"]);
+        for tail in tails {
+            let whole = Vec::from_iter(all.iter().filter(|row| row.topic == tail[0].topic).cloned());
+            assert!(whole.ends_with(tail), "a tail has the last rows, in order");
+            assert!(
+                (expected..=4 * expected + 100).contains(&tail.len()),
+                "{} of {expected} rows",
+                tail.len()
+            );
+        }
+    }
 }
 
 fn purges_are_exact(store: &mut dyn TestedStore) {

@@ -16,3 +16,4 @@ pub(crate) mod policy_change;
 mod retention;
 pub(crate) mod row;
 pub(crate) mod store;
+pub(crate) mod tail;

@@ -12,6 +12,7 @@ use super::error::StoreError;
 use super::exclusions::RowExclusions;
 use super::inventory::HourDigests;
 use super::row::{Row, RowPage, RowRange};
+use super::tail::{TailPage, TailRequest};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -92,6 +93,8 @@ pub enum WriteJob {
 pub enum ReadJob {
     /// Results in [`StoreReply::Page`].
     Page(RowRange),
+    /// Results in [`StoreReply::Tails`].
+    Tails(TailRequest),
     /// Compares the rows of these hours with their digests, and so also notices missing rows. Results in
     /// [`StoreReply::Done`].
     Verify(Range<i64>),
@@ -127,6 +130,8 @@ pub enum StoreReply {
     Written(WriteReply),
     /// The next rows of a range, in the order of their keys.
     Page(RowPage),
+    /// The latest rows of the next topics.
+    Tails(TailPage),
     /// The number of some rows.
     Count(ReadingCount),
     /// The next part of a query's output.

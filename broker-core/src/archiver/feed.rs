@@ -9,6 +9,7 @@ use super::local_copy::{Backoff, LocalCopy, PendingJob};
 use super::oneshot::{self, Receiver, Sender};
 use super::queue_rules;
 use super::turn::{ArchiveTurn, interval};
+use super::value_watch::ValueWatch;
 use crate::api::Output;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
@@ -89,11 +90,12 @@ impl Feed {
         gateway: &mut Gateway,
         copy: &mut LocalCopy,
         policy: Option<&ArchivePolicy>,
+        values: &mut ValueWatch,
     ) {
         if let Some(connection) = &mut self.connection {
             let result = policy.ok_or(CopyError::NotHolder).and_then(|policy| {
                 connection.subscribe(turn, gateway, copy, policy)?;
-                connection.commit(turn, gateway, copy)
+                connection.commit(turn, gateway, copy, values)
             });
             let Err(error) = result else { return };
             gateway.on_connection_lost(connection.conn);
@@ -207,6 +209,7 @@ impl QueueConnection {
         turn: &mut ArchiveTurn,
         gateway: &mut Gateway,
         copy: &mut LocalCopy,
+        values: &mut ValueWatch,
     ) -> Result<(), CopyError> {
         if let Some(commit) = &self.commit {
             let Poll::Ready(result) = commit.job.poll() else { return Ok(()) };
@@ -227,6 +230,7 @@ impl QueueConnection {
             let ids = deliveries.iter().map(|delivery| delivery.id).collect();
             let markers = deliveries.iter().filter_map(|it| Some((it.barrier_token()?, it.shard))).collect();
             let rows = queue_rules::on_deliveries(copy.file_of(self.epoch)?, deliveries, turn.now_ms);
+            values.on_rows(turn, &rows);
             self.commit = Some(Commit { job: copy.append(turn, rows), ids, bytes, markers });
             self.commit_at = None;
         }

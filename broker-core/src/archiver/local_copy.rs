@@ -45,6 +45,8 @@ pub(super) struct LocalCopy {
     state: FileState,
     /// Why the file is not open, until it has been opened again.
     pub(super) error: Option<StoreError>,
+    /// The number of jobs that have added rows from outside the queue.
+    pub(super) insertions: u64,
     backoff: Backoff,
     /// The epoch of the latest `Open`.
     epoch: u32,
@@ -75,6 +77,7 @@ impl LocalCopy {
         LocalCopy {
             state: FileState::Closed { is_damaged: false },
             error: None,
+            insertions: 0,
             backoff: Backoff::default(),
             epoch: turn.rng.next_u64() as u32,
             jobs: BTreeMap::new(),
@@ -130,7 +133,10 @@ impl LocalCopy {
             return job.result.send(Err(CopyError::Reopened));
         }
         match (&result, &mut self.state) {
-            (Ok(StoreReply::Written(reply)), FileState::Open(file)) => file.usage.clone_from(&reply.usage),
+            (Ok(StoreReply::Written(reply)), FileState::Open(file)) => {
+                file.usage.clone_from(&reply.usage);
+                self.insertions += u64::from(reply.added > 0);
+            }
             (Err(error), _) if job.is_write || !matches!(error, StoreError::Other(_)) => {
                 marker!(ArchiveFileDamaged, if matches!(error, StoreError::Damaged(_)));
                 self.state = FileState::Closed { is_damaged: matches!(error, StoreError::Damaged(_)) };

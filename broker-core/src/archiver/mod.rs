@@ -4,7 +4,7 @@
 //!   gateway ──► feed ──► local_copy ◄── repair ◄─┐               the driver's store runs the jobs of `local_copy`
 //!                ▲         ▲    ▲── maintenance  ├─ calls ◄──► other members
 //!             barrier ◄── server ◄───────────────┤
-//!   operator ──► operations, query ──► routing ──┘
+//!   operator ──► operations, query ──► routing ──┘               `value_watch` checks the rows of `feed`
 //! ```
 //! Each task is an enum of steps. A *pass* polls all of them, and each continues as far as its results have arrived.
 //! There is a pass only after an input, a result, a change of the settings, or a timer, so a publish costs none.
@@ -38,6 +38,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod value_watch;
 
 pub(crate) use turn::ID_RANGE;
 
@@ -52,6 +53,7 @@ use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Gateway;
+use crate::values::{FiringTest, ValueReport};
 use backpressure::Backpressure;
 use calls::CallTable;
 use context::{ArchiveContext, CommandResult, Findings, check_supported};
@@ -69,6 +71,7 @@ use server::CallServer;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use turn::ArchiveTurn;
+use value_watch::ValueWatch;
 
 pub(crate) struct Archiver {
     options: ArchiveOptions,
@@ -97,6 +100,7 @@ struct Tasks {
     log_erasure: LogErasure,
     server: CallServer,
     requests: RequestTable,
+    values: ValueWatch,
 }
 
 impl Archiver {
@@ -111,6 +115,7 @@ impl Archiver {
             log_erasure: LogErasure::default(),
             server: CallServer::default(),
             requests: RequestTable::default(),
+            values: ValueWatch::default(),
         };
         Archiver {
             options,
@@ -146,9 +151,18 @@ impl Archiver {
         self.turn.needs_pass = true;
     }
 
-    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_up(&mut self, now: Instant) {
+        self.turn.needs_pass |= self.tasks.values.on_link_change(now);
+    }
+
+    pub(crate) fn on_peer_down(&mut self, now: Instant, peer: NodeId) {
         self.calls.on_peer_down(peer);
+        self.tasks.values.on_link_change(now);
         self.turn.needs_pass = true;
+    }
+
+    pub(crate) fn observe_values(&mut self, now: Instant, is_firing: FiringTest<'_>) -> ValueReport {
+        self.tasks.values.observe(now, is_firing)
     }
 
     /// Runs the tasks, after the gateway has added its `outputs`. Takes those for the archive's connection, and adds
@@ -238,7 +252,7 @@ impl Archiver {
             cx.copy.advance(cx.turn, policy, budget, may_compress);
         }
         let holder_policy = cx.holder_policy().map(|policy| &**policy);
-        cx.feed.advance(cx.turn, cx.gateway, cx.copy, holder_policy);
+        cx.feed.advance(cx.turn, cx.gateway, cx.copy, holder_policy, &mut tasks.values);
         if policy.is_some() {
             tasks.maintenance.advance(cx);
             tasks.repair.advance(cx);
@@ -249,6 +263,7 @@ impl Archiver {
         if policy.is_some() || (!options.initial_filters.is_empty() && check_supported(cx.routing).is_ok()) {
             tasks.coordinator.advance(cx);
         }
+        tasks.values.advance(cx);
         tasks.server.advance(cx);
         tasks.requests.advance(cx);
         cx.copy.save(cx.turn);

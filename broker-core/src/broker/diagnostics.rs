@@ -1,12 +1,14 @@
-//! The driver's interface to the activity records, the presence topics, the detailed trace and the checks of
-//! segment files.
+//! The driver's interface to the activity records, the value rules, the presence topics, the detailed trace and the
+//! checks of segment files.
 
 use super::Node;
 use crate::activity::{ActivityTracker, ClusterClock};
 use crate::api::Broker;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::base::ids::ConnId;
+use crate::base::time::Instant;
 use crate::event::ClientIdentity;
+use crate::values::{FiringTest, ValueReport};
 
 /// Borrows the diagnostic state of a node.
 pub struct Diagnostics<'n>(&'n mut Node);
@@ -29,6 +31,12 @@ impl<'n> Diagnostics<'n> {
     /// The records, if the node keeps them.
     pub fn activity(self) -> Option<&'n mut ActivityTracker> {
         self.0.gateway.turn().activity.as_deref_mut()
+    }
+
+    /// The findings of the value rules at `now`. Call this every few seconds.
+    pub fn observe_values(self, now: Instant, is_firing: FiringTest<'_>) -> ValueReport {
+        let undecided = || ValueReport { is_undecided: true, ..ValueReport::default() };
+        self.0.archiver.as_mut().map_or_else(undecided, |archiver| archiver.observe_values(now, is_firing))
     }
 
     /// The files of queued messages.

@@ -3,7 +3,7 @@
 use crate::history::{ArchivedReading, MessageId, RowChange};
 use broker_core::internal::archive::{
     ArrivalPeriod, CopyState, Digest, HOUR_MS, HourDigests, ReadingCount, Row, RowCursor, RowExclusions,
-    RowPage, RowRange, StoreError,
+    RowPage, RowRange, StoreError, TailPage, TailRequest,
 };
 use bytestring::ByteString;
 use sans_io_sim::rng::RngStream;
@@ -121,6 +121,27 @@ impl ArchiveFile {
             |row: &Row| RowCursor { topic: row.topic.to_string(), arrived_ms: row.arrived_ms, id: row.id };
         let next = found.next().and(rows.last()).map(cursor);
         Ok(RowPage { rows, next })
+    }
+
+    pub(super) fn tails(&self, request: &TailRequest) -> Result<TailPage, StoreError> {
+        let rows = Vec::from_iter(self.rows());
+        let topics = Vec::from_iter(rows.chunk_by(|a, b| a.0.topic == b.0.topic));
+        request.page(&Vec::from_iter(topics.iter().map(|rows| &*rows[0].0.topic)), &mut |index, length| {
+            let (mut tail, mut bytes) = (Vec::new(), 0);
+            for (row, condition) in topics[index].iter().rev() {
+                bytes += row.bytes();
+                let is_wanted = tail.len() < length.rows || row.arrived_ms >= length.since_ms;
+                if !is_wanted || (bytes > length.bytes_max && !tail.is_empty()) {
+                    break;
+                }
+                if *condition == RowCondition::Damaged {
+                    return Err(StoreError::Damaged("a row has a wrong checksum".to_owned()));
+                }
+                tail.push(row.clone());
+            }
+            tail.reverse();
+            Ok(tail)
+        })
     }
 
     pub(super) fn verify(&self, hours: &Range<i64>) -> Result<(), StoreError> {

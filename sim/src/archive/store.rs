@@ -249,6 +249,7 @@ impl SimStore {
         };
         match job {
             ReadJob::Page(range) => file.page(&range).map(StoreReply::Page),
+            ReadJob::Tails(request) => file.tails(&request).map(StoreReply::Tails),
             ReadJob::Verify(hours) => file.verify(&hours).map(|()| StoreReply::Done),
             ReadJob::Count { excluded, except } => Ok(StoreReply::Count(file.count(&excluded, &except))),
             ReadJob::StartQuery { query, request } => {

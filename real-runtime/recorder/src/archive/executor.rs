@@ -186,6 +186,7 @@ impl StoreExecutor {
             let view = ArchiveReader::open_own(path)?;
             match job {
                 ReadJob::Page(range) => view.page(&range).map(StoreReply::Page),
+                ReadJob::Tails(request) => view.tails(&request).map(StoreReply::Tails),
                 ReadJob::Verify(hours) => view.verify(hours).map(|()| StoreReply::Done),
                 ReadJob::Count { excluded, except } => {
                     view.count_excluded(&excluded, &except, is_late).map(StoreReply::Count)

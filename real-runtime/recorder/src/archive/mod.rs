@@ -26,6 +26,7 @@ mod sample;
 mod schema;
 mod store;
 pub(crate) mod tables;
+mod tail;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -73,9 +73,9 @@ impl JobRunner {
                 self.writes.send((number, job)).map_err(|_| StoreError::Closed)?;
                 Ok(None)
             }
-            StoreJob::Read(ReadJob::Page(_) | ReadJob::Verify(_) | ReadJob::Count { .. }) => {
-                self.start_read(number, job).map(|()| None)
-            }
+            StoreJob::Read(
+                ReadJob::Page(_) | ReadJob::Tails(_) | ReadJob::Verify(_) | ReadJob::Count { .. },
+            ) => self.start_read(number, job).map(|()| None),
             StoreJob::Read(ReadJob::StartQuery { query, request }) => {
                 let (work, chunks) = queries::prepare(&self.executor, query, request, self.queries_max)?;
                 spawn_thread("archive-query", work)?;

@@ -1,0 +1,202 @@
+//! A value rule, and its verdict on one value.
+
+use super::sample::{SampleValue, Verdict};
+use crate::archive::policy::can_record;
+use crate::topic::{TopicFilter, filter_sets};
+use quorate_samples::numeric_text::NumericText;
+use quorate_samples::{unit, value};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of rules.
+pub const VALUE_RULES_MAX: usize = 256;
+const EXCLUSIONS_MAX: usize = 32;
+/// The length of a filter or a field.
+const NAME_BYTES_MAX: usize = 1_024;
+/// A value is clearly within a limit if it is farther from it than this share of the limit, and than `MARGIN_MIN`.
+const MARGIN_SHARE: f64 = 0.05;
+const MARGIN_MIN: f64 = 1.0;
+
+/// Raises an alert for each matching topic whose value is out of range or unreadable. The filter and the field
+/// identify the rule. It has either limits or a state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ValueRule {
+    /// The watched topics, which must be archived.
+    pub filter: String,
+    /// The field of the payload, such as `air.celsius`. The empty field is the whole payload.
+    #[serde(default)]
+    pub field: String,
+    /// Up to 32 filters of topics that the rule does not watch.
+    #[serde(default)]
+    pub except: Vec<String>,
+    /// A greater value is out of range.
+    pub above: Option<f64>,
+    /// A smaller value is out of range.
+    pub below: Option<f64>,
+    /// The unit of the limits, such as `kW`, or empty.
+    #[serde(default)]
+    pub unit: String,
+    /// The state that is out of range, such as `OPEN`, in any case.
+    pub is: Option<String>,
+    /// The seconds for which a value must be out of range or unreadable before its alert fires.
+    #[serde(default)]
+    pub for_s: u32,
+}
+
+/// Why a [`ValueRule`] is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum RuleError {
+    #[error("`{0}` is invalid: {1}")]
+    Filter(&'static str, String),
+    #[error("`{0}` is longer than {NAME_BYTES_MAX} bytes")]
+    TooLong(&'static str),
+    #[error("the archive cannot record this filter, so its values cannot be checked")]
+    NotRecordable,
+    #[error("`except` has more than {EXCLUSIONS_MAX} filters; combine some with wildcards")]
+    TooManyExclusions,
+    #[error("`except` excludes every topic of `filter`")]
+    ExcludesAll,
+    #[error("give a limit with `above` or `below`, or else a state with `is`")]
+    NoCondition,
+    #[error("a limit must be a finite number, such as -70 or 1.2kW")]
+    NotANumber,
+    #[error("`below` must not exceed `above`, or every value would raise the alert")]
+    EmptyRange,
+    #[error("the two limits have different units")]
+    DifferentUnits,
+    #[error("a unit is one short word such as kW, and needs a limit")]
+    Unit,
+    #[error(
+        "`is` must be a short word such as OPEN, or a number; a missing value raises an alert in any case"
+    )]
+    State,
+}
+
+impl ValueRule {
+    /// Sets the limits and their unit from text such as `-70` or `1.2 kW`.
+    ///
+    /// # Errors
+    /// If a limit is no number, or the units are not convertible.
+    pub fn set_limits(&mut self, above: Option<&str>, below: Option<&str>) -> Result<(), RuleError> {
+        let mut common = "";
+        for (limit, text) in [(&mut self.above, above), (&mut self.below, below)] {
+            let Some(text) = text else { continue };
+            let (digits, unit) = match NumericText::parse(text) {
+                Some(NumericText::WithUnit(digits, unit)) if text.parse::<f64>().is_err() => (digits, unit),
+                _ => (text.trim().to_owned(), ""),
+            };
+            let number =
+                digits.parse().ok().filter(|it: &f64| it.is_finite()).ok_or(RuleError::NotANumber)?;
+            common = if common.is_empty() { unit } else { common };
+            let converted = if unit.is_empty() { Some(number) } else { unit::convert(number, unit, common) };
+            *limit = Some(converted.ok_or(RuleError::DifferentUnits)?);
+        }
+        self.unit = common.to_owned();
+        Ok(())
+    }
+
+    /// Validates the rule, and returns its filter and its exclusions.
+    pub(super) fn parse_filters(&self) -> Result<(TopicFilter, Vec<TopicFilter>), RuleError> {
+        let filter = parse_filter("filter", &self.filter)?;
+        let except = self.except.iter().map(|text| parse_filter("except", text));
+        let except = except.collect::<Result<Vec<_>, _>>()?;
+        let has_limit = self.above.is_some() || self.below.is_some();
+        let is_unit = |unit: &str| matches!(NumericText::parse(&format!("1 {unit}")), Some(NumericText::WithUnit(_, it)) if it == unit);
+        let is_state = |state: &str| match SampleValue::of_text(state) {
+            SampleValue::State(word) => *word == *state,
+            SampleValue::Number(_, unit) => unit.is_empty() && state.parse::<f64>().is_ok(),
+            SampleValue::Missing | SampleValue::Absent | SampleValue::Unreadable(_) => false,
+        };
+        let checks = [
+            (can_record(&filter), RuleError::NotRecordable),
+            (self.field.len() <= NAME_BYTES_MAX, RuleError::TooLong("field")),
+            (except.len() <= EXCLUSIONS_MAX, RuleError::TooManyExclusions),
+            (!self.except.iter().any(|it| filter_sets::covers(it, &self.filter)), RuleError::ExcludesAll),
+            (has_limit != self.is.is_some(), RuleError::NoCondition),
+            (self.above.iter().chain(&self.below).all(|it| it.is_finite()), RuleError::NotANumber),
+            (self.above.zip(self.below).is_none_or(|(above, below)| below <= above), RuleError::EmptyRange),
+            (self.unit.is_empty() || (has_limit && is_unit(&self.unit)), RuleError::Unit),
+            (self.is.as_deref().is_none_or(is_state), RuleError::State),
+        ];
+        checks.into_iter().find(|(holds, _)| !holds).map_or(Ok((filter, except)), |(_, error)| Err(error))
+    }
+
+    /// The values that raise the alert, such as `above -70`, `below 2 or above 8 °C`, or `OPEN`.
+    pub fn describe_limit(&self) -> String {
+        let limits = [("below", self.below), ("above", self.above)].into_iter();
+        let limits = limits.filter_map(|(side, limit)| Some(format!("{side} {}", format_number(limit?))));
+        let limits = format!("{} {}", Vec::from_iter(limits).join(" or "), self.unit);
+        self.is.clone().unwrap_or_else(|| limits.trim_end().to_owned())
+    }
+
+    /// The subject of this rule's alerts for `topic`, such as `lab/1/freezer (celsius above -70)`.
+    pub fn subject(&self, topic: &str) -> String {
+        let separator = if self.field.is_empty() { "" } else { " " };
+        format!("{topic} ({}{separator}{})", self.field, self.describe_limit())
+    }
+
+    /// Compares `value` with the rule. A value that could never raise the alert is unreadable, so that a wrong rule
+    /// does not look healthy.
+    pub fn judge(&self, value: &SampleValue) -> Verdict {
+        let verdict = |is_equal| if is_equal { Verdict::Beyond(0.0) } else { Verdict::Clear };
+        match (&self.is, value) {
+            (None, SampleValue::Number(number, unit)) => {
+                self.in_own_unit(*number, unit).map_or(Verdict::Unreadable, |it| self.judge_number(it))
+            }
+            (Some(state), SampleValue::Number(number, _)) => {
+                state.parse().map_or(Verdict::Unreadable, |state: f64| verdict(state == *number))
+            }
+            (Some(state), SampleValue::State(word)) if state.starts_with(char::is_alphabetic) => {
+                let is_equal = state.eq_ignore_ascii_case(word);
+                // `true` is not the opposite of `OPEN`.
+                let is_comparable = |pair: [String; 2]| pair.iter().any(|it| it.eq_ignore_ascii_case(word));
+                match is_equal || value::pair(state).is_none_or(is_comparable) {
+                    true => verdict(is_equal),
+                    false => Verdict::Unreadable,
+                }
+            }
+            _ => Verdict::Unreadable,
+        }
+    }
+
+    /// Without a unit, a limit of 1000 could mean watts or kilowatts, so a value with a prefix is not comparable.
+    fn in_own_unit(&self, number: f64, unit: &str) -> Option<f64> {
+        match (unit, self.unit.as_str()) {
+            ("", _) => Some(number),
+            (_, "") => unit::scale(unit).is_none_or(|(_, power)| power == 0).then_some(number),
+            (from, to) => unit::convert(number, from, to),
+        }
+    }
+
+    fn judge_number(&self, number: f64) -> Verdict {
+        let judge = |limit: f64, excess: f64| match excess {
+            _ if excess > 0.0 => Verdict::Beyond(excess),
+            _ if -excess > (MARGIN_SHARE * limit.abs()).max(MARGIN_MIN) => Verdict::Clear,
+            _ => Verdict::Near,
+        };
+        let above = self.above.map_or(Verdict::Clear, |limit| judge(limit, number - limit));
+        let below = self.below.map_or(Verdict::Clear, |limit| judge(limit, limit - number));
+        if above > below { above } else { below }
+    }
+}
+
+fn parse_filter(name: &'static str, text: &str) -> Result<TopicFilter, RuleError> {
+    let filter =
+        TopicFilter::parse(&text.into()).map_err(|error| RuleError::Filter(name, error.to_string()))?;
+    match filter.share() {
+        _ if text.len() > NAME_BYTES_MAX => Err(RuleError::TooLong(name)),
+        Some(_) => Err(RuleError::Filter(name, "it is a shared subscription".to_owned())),
+        None => Ok(filter),
+    }
+}
+
+/// Writes very small and very large numbers with an exponent.
+pub(super) fn format_number(number: f64) -> String {
+    if number == 0.0 || (1e-4..1e15).contains(&number.abs()) {
+        number.to_string()
+    } else {
+        format!("{number:e}")
+    }
+}
