@@ -131,10 +131,10 @@ impl ValueRule {
         self.is.clone().unwrap_or_else(|| limits.trim_end().to_owned())
     }
 
-    /// The subject of this rule's alerts for `topic`, such as `lab/1/freezer (celsius above -70)`.
+    /// The subject of this rule's alerts for `topic`, such as `lab/1/freezer: celsius above -70`.
     pub fn subject(&self, topic: &str) -> String {
         let separator = if self.field.is_empty() { "" } else { " " };
-        format!("{topic} ({}{separator}{})", self.field, self.describe_limit())
+        format!("{topic}: {}{separator}{}", self.field, self.describe_limit())
     }
 
     /// Compares `value` with the rule. A value that could never raise the alert is unreadable, so that a wrong rule
@@ -159,6 +159,36 @@ impl ValueRule {
             }
             _ => Verdict::Unreadable,
         }
+    }
+
+    /// Why `value` is not comparable with the rule, if it is neither comparable nor missing.
+    pub fn explain(&self, value: &SampleValue) -> Option<&'static str> {
+        Some(match value {
+            SampleValue::Missing | SampleValue::Absent => return None,
+            _ if self.judge(value) != Verdict::Unreadable => return None,
+            _ if self.is.is_some() => "it is not comparable with the rule's state",
+            SampleValue::Number(..) if self.unit.is_empty() => {
+                "its unit has a prefix, so the limit needs a unit"
+            }
+            SampleValue::Number(..) => "its unit is not that of the limit",
+            SampleValue::State(_) | SampleValue::Unreadable(_) => "it is not a number",
+        })
+    }
+
+    /// The description and the position of each limit, on an axis of numbers in `unit`, or of these `states`.
+    pub fn limits_on_axis(&self, unit: &str, states: &[String]) -> Vec<(String, f64)> {
+        if let Some(state) = &self.is {
+            let index = states.iter().position(|it| it.eq_ignore_ascii_case(state)).map(|index| index as f64);
+            let number = state.parse().ok().filter(|_| states.is_empty());
+            return Vec::from_iter(index.or(number).map(|position| (state.clone(), position)));
+        }
+        let convert = |limit| match self.unit.as_str() {
+            own if own.is_empty() || unit.is_empty() => self.in_own_unit(limit, unit),
+            own => unit::convert(limit, own, unit),
+        };
+        let sides = [ValueRule { below: None, ..self.clone() }, ValueRule { above: None, ..self.clone() }];
+        let place = |side: &ValueRule| Some((side.describe_limit(), convert(side.above.or(side.below)?)?));
+        sides.iter().filter(|_| states.is_empty()).filter_map(place).collect()
     }
 
     /// Without a unit, a limit of 1000 could mean watts or kilowatts, so a value with a prefix is not comparable.
