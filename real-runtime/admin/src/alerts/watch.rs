@@ -3,15 +3,17 @@
 use super::host::{self, BackupWatch, BridgeCertificateWatch, HostObservations};
 use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence::{self, RetainedScan};
+use super::values::{Reporter, ValueAlerts, public_dashboard};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::alerts::{Alerter, Observation};
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::DropCause;
-use quorate_common::config::{AlertOptions, Config};
+use quorate_common::config::{AlertOptions, Config, host_name};
 use quorate_node::observability::alert_source::AlertMetricsSource;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::TlsKeys;
+use quorate_node::util::clock;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -32,6 +34,8 @@ pub(super) struct RuleWatch {
     backups: BackupWatch,
     bridge_certificates: BridgeCertificateWatch,
     retained_scan: RetainedScan,
+    value_alerts: ValueAlerts,
+    host_name: Option<String>,
     failed_logins: SlidingWindowCounter,
     quota_refusals: SlidingWindowCounter,
     bridge_drops: SlidingWindowCounter,
@@ -57,6 +61,8 @@ impl RuleWatch {
             backups: BackupWatch::new(config.backup.clone()),
             bridge_certificates: BridgeCertificateWatch::default(),
             retained_scan: RetainedScan::default(),
+            value_alerts: ValueAlerts::default(),
+            host_name: host_name().ok(),
             failed_logins: SlidingWindowCounter::new(),
             quota_refusals: SlidingWindowCounter::new(),
             bridge_drops: SlidingWindowCounter::new(),
@@ -82,7 +88,25 @@ impl RuleWatch {
         let mut observation = Observation { conditions, is_impaired, ..Observation::default() };
         self.retained_scan.advance(node, &input.health);
         silence::observe(node, alerter, uptime, &mut observation);
+        self.observe_values(node, alerter, &mut observation);
         observation
+    }
+
+    fn observe_values(
+        &mut self,
+        node: &mut dyn AlertMetricsSource,
+        alerter: &Alerter,
+        observation: &mut Observation,
+    ) {
+        let is_firing = |alert: &str, about: &str| alerter.is_firing(alert, about);
+        let (report, dashboard) =
+            (node.values(&is_firing), public_dashboard(node.dashboards(), self.host_name.as_deref()));
+        let reporter = Reporter {
+            node: self.own,
+            dashboard: dashboard.as_deref(),
+            now_ms: clock::wall().as_millis() as i64,
+        };
+        self.value_alerts.observe(&report, &reporter, &is_firing, observation);
     }
 
     fn rule_input(&mut self, node: &mut dyn AlertMetricsSource) -> RuleInput {

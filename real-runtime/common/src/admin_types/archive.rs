@@ -231,6 +231,18 @@ pub struct Plot {
     pub unarchived: Vec<ArrivalPeriod>,
     /// Why readings can be missing outside the gaps, or are not plotted.
     pub warnings: Vec<String>,
+    /// The limits of the value rules for this topic and field.
+    #[serde(default)]
+    pub limits: Vec<PlotLimit>,
+}
+
+/// A limit of a value rule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PlotLimit {
+    /// The limit in the plot's unit, or the index of a state.
+    pub value: f64,
+    /// The values that raise the alert, such as `above -70`.
+    pub label: String,
 }
 
 /// The values of one step.

@@ -7,6 +7,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::activity::SilenceDetector;
 use broker_core::internal::alerts::{Alerter, Notification};
 use broker_core::internal::bridge::BridgeStatus;
+use broker_core::internal::values::{FiringTest, ValueReport};
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{LatencyHistogram, NodeView};
@@ -55,6 +56,10 @@ pub trait AlertMetricsSource {
     fn now(&self) -> Instant;
     /// The watched topics, if the node records activity.
     fn silence(&mut self) -> Option<&mut SilenceDetector>;
+    /// The findings of the value rules.
+    fn values(&mut self, is_firing: FiringTest<'_>) -> ValueReport;
+    /// The URLs of this node's monitoring listeners.
+    fn dashboards(&self) -> &[String];
     /// The state machine of the alerts, once they have started.
     fn alerter(&mut self) -> &mut Option<Alerter>;
     fn alert_history(&mut self) -> &mut AlertHistory;

@@ -7,6 +7,7 @@ pub(super) mod calls;
 mod health;
 mod jobs;
 pub(super) mod queries;
+mod value_preview;
 
 use super::state::ApiServer;
 use broker_core::internal::archive::{ArchiveOptions, ArchivePolicy};

@@ -1,7 +1,9 @@
 //! Formats the readings that a query selects, and passes the output to the event loop in chunks.
 
+use super::value_preview::preview;
 use broker_core::auth::{AclEntry, Action, Permissions};
 use broker_core::internal::archive::{QueryChunk, StoreError};
+use broker_core::internal::values::{ActiveRule, ValueRule};
 use broker_core::view::ListQuery;
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -43,6 +45,7 @@ pub(in crate::admin_api) enum QueryKind {
     Plot(PlotQuery),
     Topics(ArchivedTopicsQuery),
     Gaps(ArchiveGapsQuery),
+    Values(ValueRule),
 }
 
 impl ArchiveQuery {
@@ -75,7 +78,7 @@ impl ArchiveQuery {
             QueryKind::Database(selection) => with(selection.clone()),
             QueryKind::Plot(query) => between(&query.since, &query.until, query.arrival_time),
             QueryKind::Gaps(query) => between(&query.since, &query.until, true),
-            QueryKind::Topics(_) => ExportQuery::default(),
+            QueryKind::Topics(_) | QueryKind::Values(_) => ExportQuery::default(),
         };
         ExportRequest::new(path, &query, self.now).map_err(|error| error.to_string())
     }
@@ -137,6 +140,13 @@ impl ArchiveQuery {
                 };
                 let topics = view().and_then(|view| view.topics(&|it| matches(it) && is_visible(it)));
                 topics.and_then(|topics| write_json(&mut output, &topics))
+            }
+            QueryKind::Values(rule) => {
+                let rule = ActiveRule::new(rule.clone(), 0).map_err(|error| error.to_string())?;
+                let now_ms =
+                    self.now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+                let values = view().and_then(|view| preview(&view, &rule, &is_visible, now_ms));
+                values.and_then(|values| write_json(&mut output, &values))
             }
             QueryKind::Gaps(_) => {
                 let (since_ms, until_ms) = (request.range.since_ms.max(0), request.range.until_ms);

@@ -38,6 +38,11 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::PUT, "/silence/rules", "Add or change a silence rule", handlers::access::monitoring::set_rule),
         Route::new(Method::DELETE, "/silence/rules", "Remove a silence rule", handlers::access::monitoring::remove_rule),
         Route::new(Method::DELETE, "/silence/topics", "Stop watching topics until their next message", handlers::access::monitoring::forget),
+        Route::new(Method::GET, "/value-rules", "List the value rules and their alerts", handlers::archive::value_rules::list),
+        Route::new(Method::PUT, "/value-rules", "Add or change a value rule", handlers::archive::value_rules::set),
+        Route::new(Method::DELETE, "/value-rules", "Remove value rules", handlers::archive::value_rules::remove),
+        Route::new(Method::POST, "/value-rules/preview", "Compare the last archived values with a rule", handlers::archive::value_rules::preview)
+            .bulk(),
         Route::new(Method::GET, "/presence", "Get whether the presence topics are published", handlers::access::monitoring::show_presence),
         Route::new(Method::PUT, "/presence", "Turn the presence topics on or off", handlers::access::monitoring::set_presence),
         Route::new(Method::GET, "/qos0-upgrades", "List the replicated filters that extend `messages.upgrade_qos0`", handlers::access::qos0_upgrades::list),

@@ -11,6 +11,7 @@ pub mod members;
 pub mod messages;
 pub mod monitoring;
 pub mod sessions;
+pub mod values;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -20,6 +20,7 @@ use broker_core::internal::activity::{ActivityTracker, Diagnostics, SilenceDetec
 use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::internal::alerts::Alerter;
 use broker_core::internal::backlog::SegmentFiles;
+use broker_core::internal::values::{FiringTest, ValueReport};
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{ListQuery, MonitoringView, SessionView, ShardStats, ShardView, TraceFilter};
@@ -313,6 +314,15 @@ impl<S: Stream> AlertMetricsSource for Node<S> {
 
     fn silence(&mut self) -> Option<&mut SilenceDetector> {
         Some(&mut self.activity()?.silence)
+    }
+
+    fn values(&mut self, is_firing: FiringTest<'_>) -> ValueReport {
+        let now = self.clock.now();
+        Diagnostics::of(&mut *self.broker).map(|it| it.observe_values(now, is_firing)).unwrap_or_default()
+    }
+
+    fn dashboards(&self) -> &[String] {
+        &self.inspect_state.dashboards
     }
 
     fn alerter(&mut self) -> &mut Option<Alerter> {

@@ -11,3 +11,4 @@ pub(in crate::commands) mod retained;
 pub(in crate::commands) mod sessions;
 pub(in crate::commands) mod topics;
 pub(in crate::commands) mod trace;
+mod watch;

@@ -1,20 +1,18 @@
-//! `quorate topics`: browses the topic tree, and manages the silence rules and the upgrades of QoS 0.
+//! `quorate topics`: browses the topic tree, and manages the rules for alerts and the upgrades of QoS 0.
 
-use crate::commands::admin::access::shared::{notes, print_change};
+use super::watch::{WatchOptions, unwatch, watch, watched};
+use crate::commands::admin::access::shared::print_change;
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::listing::{INCOMPLETE, ListLimit, counted, or_dash, print_list};
+use crate::commands::admin::listing::{ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::render::{print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::devices::{
-    ForgetResult, NewSilenceRule, SilenceQuery, SilenceRuleStatus, TopicNode,
-};
+use quorate_common::admin_types::v1::devices::{ForgetResult, SilenceQuery, TopicNode};
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::duration;
 use quorate_common::error::Failure;
-use quorate_common::output::write_stderr;
 
-/// Browse the last values, and raise alerts for silent topics
+/// Browse the last values, and raise alerts for silent topics and bad values
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
 pub(crate) struct TopicsOptions {
@@ -36,23 +34,17 @@ enum TopicsCommand {
         #[command(flatten)]
         limit: ListLimit,
     },
-    /// Add or change a silence rule: alert for each matching topic whose messages stop
-    Watch {
-        /// A topic filter, such as 'lab/+/freezer'
-        filter: String,
-        /// The pause that raises the alert, such as 90s, 10m, 2h or 7d
-        #[arg(long, value_name = "TIME", value_parser = duration::parse)]
-        after: u32,
-        /// Do not watch the topics that match this filter, such as 'lab/+/status'; may be repeated
-        #[arg(long, value_name = "FILTER")]
-        except: Vec<String>,
-    },
-    /// List the silence rules and their silent topics
+    /// Add or change a rule: alert for each matching topic whose messages stop, or whose value is out of range
+    Watch(WatchOptions),
+    /// List the rules, and the topics that are silent or out of range
     Watched,
-    /// Remove a silence rule
+    /// Remove the rules that have a filter
     Unwatch {
         /// A topic filter, such as 'lab/+/freezer'
         filter: String,
+        /// Remove only the value rule for this field, or with '' that for the whole payload
+        #[arg(long, value_name = "NAME")]
+        field: Option<String>,
     },
     /// Stop watching the topics of a retired device, until their next message
     Forget {
@@ -77,13 +69,8 @@ pub(in crate::commands) fn execute(TopicsOptions { admin, action }: &TopicsOptio
             list(admin, &with_query("/topics", &[("parent", parent), ("search", search)]), *limit)
         }
         TopicsCommand::Watched => watched(admin),
-        TopicsCommand::Watch { filter, after, except } => {
-            watch(admin, &NewSilenceRule { filter: filter.clone(), except: except.clone(), after_s: *after })
-        }
-        TopicsCommand::Unwatch { filter } => {
-            let changed = admin.connect()?.delete(&with_filter("/silence/rules", filter))?;
-            print_change(admin.format, &changed, "removed the silence rule")
-        }
+        TopicsCommand::Watch(options) => watch(admin, options),
+        TopicsCommand::Unwatch { filter, field } => unwatch(admin, filter, field.as_deref()),
         TopicsCommand::Forget { filter } => {
             let result: ForgetResult = admin.connect()?.delete(&with_filter("/silence/topics", filter))?;
             print_result(admin.format, &result, |result| {
@@ -130,31 +117,4 @@ fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failur
             or_dash(value),
         ]
     })
-}
-
-fn watch(admin: &AdminOptions, rule: &NewSilenceRule) -> Result<(), Failure> {
-    let mut summary =
-        format!("watching {} for a pause of {}", rule.filter, duration::format(rule.after_s.into()));
-    if !rule.except.is_empty() {
-        summary = format!("{summary}, except {}", rule.except.join(", "));
-    }
-    let changed = admin.connect()?.put("/silence/rules", rule)?;
-    print_change(admin.format, &changed, &summary)
-}
-
-fn watched(admin: &AdminOptions) -> Result<(), Failure> {
-    let rules: List<SilenceRuleStatus> = admin.connect()?.get("/silence/rules")?;
-    print_result(admin.format, &rules, |rules| {
-        let rows = rules.items.iter().map(|rule| {
-            let silent = (!rule.silent.is_empty()).then(|| rule.silent.join(", "));
-            [rule.filter.clone(), duration::format(rule.after_s), rule.topics.to_string(), or_dash(silent)]
-        });
-        table(["filter", "after", "topics", "silent"], rows) + if rules.is_complete { "" } else { INCOMPLETE }
-    })?;
-    // The table keeps its released columns, so the exclusions go to standard error.
-    for rule in rules.items.iter().filter(|rule| !rule.except.is_empty() && !admin.format.json) {
-        let note = format!("{} excludes {}", rule.filter, rule.except.join(", "));
-        write_stderr(&format!("{}\n", notes(&[note])));
-    }
-    Ok(())
 }

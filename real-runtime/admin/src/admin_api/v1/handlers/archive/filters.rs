@@ -1,7 +1,7 @@
 //! The routes that add and remove the archive's filters, and so change its retention.
 
 use super::policy::{check_filter, count_or_warn};
-use super::{change, unexpected_response};
+use super::{change, unexpected_response, value_rules};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;
@@ -54,5 +54,6 @@ pub(in crate::admin_api::v1) async fn remove(
     for node in absent_holders {
         warnings.push(format!("node {node} archives these topics until it responds again"));
     }
+    warnings.extend(value_rules::warn_of_unarchived(&call));
     Ok(Json(SettingsChanged { warnings, ..SettingsChanged::default() }))
 }

@@ -5,6 +5,7 @@ pub(in crate::admin_api::v1) mod filters;
 pub(in crate::admin_api::v1) mod policy;
 pub(in crate::admin_api::v1) mod readings;
 pub(in crate::admin_api::v1) mod transfer;
+pub(in crate::admin_api::v1) mod value_rules;
 
 use crate::admin_api::v1::call::ApiCall;
 use crate::admin_api::v1::error::ApiError;

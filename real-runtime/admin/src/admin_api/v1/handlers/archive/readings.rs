@@ -1,6 +1,6 @@
 //! The routes that read the archive, with the rights of the caller.
 
-use super::{describe_lack, unexpected_response};
+use super::{describe_lack, unexpected_response, value_rules};
 use crate::admin_api::archive::queries::{ArchiveQuery, QueryKind};
 use crate::admin_api::archive::{now_ms, policy};
 use crate::admin_api::v1::body::{FileDownload, Json};
@@ -70,9 +70,10 @@ pub(in crate::admin_api::v1) async fn plot(
         let why = "the access rules do not allow this user to subscribe to the topic";
         return Err(ApiError::new(StatusCode::FORBIDDEN, why));
     }
-    let (stream, lack) = start(&call, QueryKind::Plot(query), true).await?;
+    let (stream, lack) = start(&call, QueryKind::Plot(query.clone()), true).await?;
     let mut plot: Plot = collect(stream).await?;
     plot.warnings.extend(lack);
+    plot.limits = value_rules::limits(&call, &query, &plot);
     let range = ArrivalPeriod { from_ms: plot.since_ms, to_ms: plot.until_ms.min(now_ms()) };
     let unarchived = policy(call.node()).unwrap_or_default().unarchived(&topic);
     let held = ArrivalPeriod { from_ms: plot.first_state_ms, to_ms: plot.since_ms };
@@ -114,7 +115,7 @@ fn repair_filters(selection: &mut ReadingSelection) -> Result<(), ApiError> {
 }
 
 /// The output of a query. Dropping it ends the query.
-struct QueryStream {
+pub(super) struct QueryStream {
     node: ProductionNode,
     guard: QueryGuard,
     /// The first output, until it is taken.
@@ -135,7 +136,7 @@ impl QueryStream {
 
 /// Starts a query, and waits for its first output, so that an early failure gets its status and message. Also returns
 /// the readings that the answer may lack, which requires that it `is_partial`.
-async fn start(
+pub(super) async fn start(
     call: &ApiCall,
     kind: QueryKind,
     is_partial: bool,
@@ -160,7 +161,7 @@ async fn start(
     }
 }
 
-async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiError> {
+pub(super) async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiError> {
     let mut json = Vec::new();
     while let QueryOutput::Data(bytes) = stream.next().await? {
         json.extend_from_slice(&bytes);

@@ -1,0 +1,248 @@
+//! Turns the findings of the value rules into conditions. The core evaluates the rules.
+//!
+//! The text of a condition needs no right to read the topic, so only its `reading` has values from payloads.
+
+use super::rules::quoted;
+use broker_core::ids::NodeId;
+use broker_core::internal::alerts::{AlertScope, Condition, Observation, PastCondition};
+use broker_core::internal::values::{
+    ActiveRule, Excursion, FiringTest, SampleValue, ValueAlert, ValueFinding, ValueReport,
+};
+use broker_core::time::{Duration, WallTime};
+use quorate_common::calendar::utc_string;
+use quorate_common::duration;
+use quorate_common::noun::counted;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+const MANY_VALUE_ALERTS: &str = "many_value_alerts";
+const RULE_INACTIVE: &str = "value_rule_inactive";
+/// The maximum number of firing alerts, and of past excursions without one. The others are summarized.
+const ALERTS_MAX: usize = 100;
+/// The number of topics that the summary names.
+const NAMED_MAX: usize = 5;
+/// How long a node must be unable to check values before that is an alert.
+const PROBLEM_DELAY: Duration = Duration::from_secs(30);
+/// The plot of a past excursion has at least this margin on both sides.
+const PLOT_MARGIN_MS: i64 = 10 * 60_000;
+const HOUR_MS: i64 = 3_600_000;
+
+/// Decides which findings get an alert of their own.
+#[derive(Default)]
+pub(super) struct ValueAlerts {
+    /// For each past excursion, by its alert, its subject and its start: whether it is notified by itself. A summarized
+    /// one must not be notified later, when others expire.
+    past: BTreeMap<(ValueAlert, String, i64), bool>,
+}
+
+/// The node that describes the findings.
+pub(super) struct Reporter<'a> {
+    pub(super) node: NodeId,
+    pub(super) dashboard: Option<&'a str>,
+    pub(super) now_ms: i64,
+}
+
+impl ValueAlerts {
+    /// Adds the conditions of `report` to `observation`.
+    pub(super) fn observe(
+        &mut self,
+        report: &ValueReport,
+        reporter: &Reporter<'_>,
+        is_firing: FiringTest<'_>,
+        observation: &mut Observation,
+    ) {
+        // Overlapping rules with one limit share their alerts.
+        let by_subject = |findings| -> BTreeMap<(ValueAlert, String), &ValueFinding> {
+            <[ValueFinding]>::iter(findings)
+                .map(|it| ((it.alert, it.rule.rule.subject(&it.topic)), it))
+                .collect()
+        };
+        let mut current = Vec::from_iter(by_subject(&report.current));
+        current.sort_by_cached_key(|((alert, about), _)| !is_firing(alert.name(), about));
+        let mut summarized = Vec::from_iter(current.iter().skip(ALERTS_MAX).map(|(_, finding)| *finding));
+        let own = current.iter().take(ALERTS_MAX);
+        observation.conditions.extend(own.map(|(_, finding)| reporter.describe(finding, false)));
+
+        let mut former = std::mem::take(&mut self.past);
+        let mut capacity = ALERTS_MAX.saturating_sub(former.values().filter(|is_own| **is_own).count());
+        for finding in &report.past {
+            let key = (finding.alert, finding.rule.rule.subject(&finding.topic), finding.excursion.since_ms);
+            let is_own = former.remove(&key).or(self.past.get(&key).copied()).unwrap_or_else(|| {
+                let has_capacity = capacity > 0;
+                capacity = capacity.saturating_sub(1);
+                has_capacity || is_firing(key.0.name(), &key.1)
+            });
+            self.past.insert(key, is_own);
+            let Excursion { raised_at, last_at: ended_at, .. } = finding.excursion;
+            match is_own {
+                true => observation.past.push(PastCondition {
+                    condition: reporter.describe(finding, true),
+                    raised_at,
+                    ended_at,
+                }),
+                false => summarized.push(finding),
+            }
+        }
+        observation.conditions.extend(summary(summarized));
+        if report.is_undecided {
+            self.past.append(&mut former);
+            let names = [ValueAlert::OutOfRange.name(), ValueAlert::Unreadable.name(), MANY_VALUE_ALERTS];
+            observation.undecided.extend(names);
+        }
+        observation.conditions.extend(report.unarchived.iter().map(|rule| unarchived(rule)));
+        observation.conditions.extend(report.problem.iter().map(|problem| {
+            let text = format!("node {} does not check all value rules: {problem}", reporter.node);
+            Condition {
+                delay: PROBLEM_DELAY,
+                ..Condition::new(RULE_INACTIVE, format!("node {}", reporter.node), text)
+            }
+        }));
+    }
+}
+
+impl Reporter<'_> {
+    fn describe(&self, finding: &ValueFinding, is_past: bool) -> Condition {
+        let (ValueFinding { alert, topic, excursion, .. }, rule) = (finding, &finding.rule.rule);
+        let subject = match rule.field.as_str() {
+            "" => quoted(topic),
+            field => format!("{} of {}", quoted(field), quoted(topic)),
+        };
+        let state = match alert {
+            ValueAlert::OutOfRange => rule.describe_limit(),
+            ValueAlert::Unreadable => "unreadable".to_owned(),
+        };
+        let (since, until) = (utc(excursion.since_ms), utc(excursion.until_ms));
+        let since = if excursion.preceded_ms.is_none() { format!("{since} or earlier") } else { since };
+        let text = if is_past {
+            let length = duration::format((excursion.until_ms - excursion.since_ms) as u64 / 1_000);
+            let times =
+                if excursion.count > 1 { format!(" {} times", excursion.count) } else { String::new() };
+            let late = if excursion.is_late { "; this is over, and its readings arrived late" } else { "" };
+            format!("{subject} was {state}{times} from {since} to {until} ({length}){late}")
+        } else if finding.is_recovering {
+            format!("{subject} was {state} from {since} to {until}; the alert ends once the value stays good")
+        } else {
+            format!("{subject} has been {state} since {since}")
+        };
+        Condition {
+            reading: describe_values(finding, is_past),
+            link: self.dashboard.map(|dashboard| self.link(dashboard, finding, is_past)),
+            since_ms: Some(excursion.since_ms.max(0) as u64),
+            scope: AlertScope::Cluster,
+            stage: finding.stage,
+            ..Condition::new(alert.name(), rule.subject(topic), text)
+        }
+    }
+
+    /// The address of the plot. Every character that a chat service could take for markup is encoded.
+    fn link(&self, dashboard: &str, finding: &ValueFinding, is_past: bool) -> String {
+        let Excursion { since_ms, until_ms, .. } = finding.excursion;
+        let margin_ms = PLOT_MARGIN_MS.max((until_ms - since_ms) / 2);
+        let times = match self.now_ms - since_ms {
+            _ if is_past => {
+                format!("since={}&until={}", utc(since_ms - margin_ms), utc(until_ms + margin_ms))
+            }
+            age_ms if age_ms < 20 * HOUR_MS => "range=recent".to_owned(),
+            _ => format!("since={}&until=now", utc(since_ms - margin_ms)),
+        };
+        let encode = |text: &str| {
+            let encoded = String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+            encoded.replace("%2F", "/").replace('*', "%2A").replace('_', "%5F")
+        };
+        let (topic, field) = (encode(&finding.topic), encode(&finding.rule.rule.field));
+        format!("{dashboard}#history?topic={topic}&field={field}&{times}")
+    }
+}
+
+/// The address of this node's dashboard that other machines most likely reach, among its `urls`.
+pub(super) fn public_dashboard(urls: &[String], host_name: Option<&str>) -> Option<String> {
+    let address = |url: &str| url.split('/').nth(2)?.parse::<SocketAddr>().ok();
+    let url = urls
+        .iter()
+        .min_by_key(|url| address(url).map(|it| (it.ip().is_loopback(), it.ip().is_unspecified())))?;
+    match address(url).filter(|address| address.ip().is_unspecified()) {
+        Some(address) => {
+            Some(url.replace(&address.to_string(), &format!("{}:{}", host_name?, address.port())))
+        }
+        None => Some(url.clone()),
+    }
+}
+
+fn describe_values(finding: &ValueFinding, is_past: bool) -> Option<String> {
+    let (Excursion { latest, extreme, .. }, rule) = (&finding.excursion, &finding.rule.rule);
+    let show = |value: &SampleValue| match value {
+        SampleValue::Number(_, unit) if unit.chars().all(|it| it.is_alphabetic() || "°%".contains(it)) => {
+            value.text()
+        }
+        _ => value.text().map(|text| quoted(&text)),
+    };
+    if show(extreme).is_none() || rule.explain(extreme).is_some() {
+        let why = rule.explain(extreme).unwrap_or(match extreme {
+            SampleValue::Absent => "the payload lacks the field",
+            _ => "the sensor reports no value",
+        });
+        return Some(
+            show(extreme).map_or_else(|| why.to_owned(), |value| format!("the value is {value}, and {why}")),
+        );
+    }
+    let (latest, extreme) = (show(latest)?, show(extreme)?);
+    match (is_past, rule.is.is_none()) {
+        (true, true) => Some(format!("its extreme was {extreme}")),
+        (true, false) => None,
+        (false, true) if latest != extreme => {
+            Some(format!("the value is {latest}, and its extreme was {extreme}"))
+        }
+        (false, _) => Some(format!("the value is {latest}")),
+    }
+}
+
+fn summary(mut findings: Vec<&ValueFinding>) -> Option<Condition> {
+    findings.sort_by_key(|finding| -finding.excursion.raised_at.arrived_ms);
+    // Each new excursion raises the stage, so that old ones cannot hide it.
+    let stage = findings.first()?.excursion.raised_at.arrived_ms as u64;
+    let names =
+        Vec::from_iter(findings.iter().take(NAMED_MAX).map(|finding| quoted(&finding.topic))).join(", ");
+    let text = format!(
+        "beyond the limit on alerts, {} are or were recently out of range or unreadable; the latest are on {names}. \
+         Check the rules in `quorate topics watched`",
+        counted(findings.len() as u64, "more value")
+    );
+    Some(Condition {
+        stage,
+        scope: AlertScope::Cluster,
+        ..Condition::new(MANY_VALUE_ALERTS, String::new(), text)
+    })
+}
+
+fn unarchived(ActiveRule { rule, .. }: &ActiveRule) -> Condition {
+    let text = format!(
+        "the value rule for {} checks nothing, because its topics are not archived; run `quorate archive add`, or \
+         remove the rule with `quorate topics unwatch`",
+        quoted(&rule.filter)
+    );
+    Condition {
+        scope: AlertScope::Cluster,
+        ..Condition::new(RULE_INACTIVE, rule.subject(&rule.filter), text)
+    }
+}
+
+/// The time in UTC, to the second.
+fn utc(time_ms: i64) -> String {
+    utc_string(WallTime::from_millis(time_ms.max(0) as u64 / 1_000 * 1_000)).replace(".000Z", "Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::public_dashboard;
+
+    #[test]
+    fn a_link_names_an_address_that_other_machines_can_reach() {
+        let choose = |urls: &[&str]| {
+            public_dashboard(&Vec::from_iter(urls.iter().map(|it| (*it).to_owned())), Some("pi"))
+        };
+        let [local, any, named] = ["http://127.0.0.1:1/", "https://[::]:2/", "https://lab.example:3/"];
+        assert_eq!(choose(&[local, any, named]).unwrap(), named);
+        assert_eq!(choose(&[local, any]).unwrap(), "https://pi:2/");
+        assert_eq!((choose(&[local]).unwrap().as_str(), choose(&[])), (local, None));
+    }
+}
