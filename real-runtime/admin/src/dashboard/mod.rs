@@ -67,6 +67,7 @@ const FILES: &[StaticAsset] = files! {
     "panels/topics.js": SCRIPT,
     "panels/trace.js": SCRIPT,
     "panels/users.js": SCRIPT,
+    "panels/values.js": SCRIPT,
     "plot/axis.js": SCRIPT,
     "plot/captions.js": SCRIPT,
     "plot/line.js": SCRIPT,

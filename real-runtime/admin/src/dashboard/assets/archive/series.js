@@ -98,7 +98,8 @@ export class Series {
 function describe(plot, time_ms) {
   if (time_ms === null && plot.points.length) {
     const readings = plot.points.reduce((sum, point) => sum + point.count, 0);
-    return [describeExtremes(plot), plural(readings, "reading")].filter(Boolean).join(" · ");
+    const limits = (plot.limits ?? []).map(({ label }) => `alert: ${readable(label)}`);
+    return [describeExtremes(plot), plural(readings, "reading"), ...limits].filter(Boolean).join(" · ");
   }
   const point = pointAt(plot, time_ms ?? 0);
   if (point) {

@@ -1,4 +1,4 @@
-// The Alerts view: the silence rules, the destinations, and the alerts that have fired or were resolved.
+// The Alerts view: the rules for values and silence, the destinations, and the alerts that have fired or were resolved.
 
 import { make, untrusted } from "../dom.js";
 import { Listing } from "../listing.js";
@@ -6,6 +6,7 @@ import { moment, withLocalTimes } from "../numbers.js";
 import { badge, WRAP } from "../tables.js";
 import { alertDestinations } from "./destinations.js";
 import { silenceRules } from "./silence.js";
+import { valueRules } from "./values.js";
 
 /** @type {import("../tables.js").Column<import("quorate-api").Schemas["AlertRecord"]>[]} */
 const COLUMNS = [
@@ -21,7 +22,7 @@ const COLUMNS = [
 
 /** @param {HTMLElement} panel */
 export function alertsPanel(panel) {
-  const rules = silenceRules(panel);
+  const rules = [valueRules(panel), silenceRules(panel)];
   const destinations = alertDestinations(panel);
   const history = new Listing(panel, {
     path: "alerts/history",
@@ -32,5 +33,5 @@ export function alertsPanel(panel) {
     empty: "No alert has fired yet.",
     columns: COLUMNS,
   });
-  return { refresh: (live = "off") => Promise.all([rules, destinations, history].map(list => list.refresh(live))) };
+  return { refresh: (live = "off") => Promise.all([...rules, destinations, history].map(list => list.refresh(live))) };
 }

@@ -13,7 +13,7 @@ import { matches } from "../toolbar.js";
 /** @typedef {import("quorate-api").Schemas["SilenceRuleStatus"]} Rule */
 
 const DEFAULT_PAUSE_S = 600;
-const UNITS = [
+export const UNITS = [
   { seconds: 1, name: "second" },
   { seconds: 60, name: "minute" },
   { seconds: 3600, name: "hour" },
@@ -117,13 +117,13 @@ function silentTopics({ topics, silent }) {
  * Expresses a pause in the largest unit that needs no rounding.
  * @param {number} seconds
  */
-function splitPause(seconds) {
+export function splitPause(seconds) {
   const unit = UNITS.findLast(unit => seconds % unit.seconds === 0) ?? UNITS[0];
   return { amount: seconds / unit.seconds, unit };
 }
 
 /** @param {number} seconds */
-function describePause(seconds) {
+export function describePause(seconds) {
   const { amount, unit } = splitPause(seconds);
   return plural(amount, unit.name);
 }

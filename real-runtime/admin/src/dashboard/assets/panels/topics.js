@@ -8,15 +8,17 @@ import { TopicSelection } from "../topics/selection.js";
 import { TopicTree } from "../topics/tree.js";
 import { publish } from "./publish.js";
 import { setSilenceRule } from "./silence.js";
+import { setValueRule } from "./values.js";
 
 const VIEW = "#topics";
 
 /** `trace({ topic })` starts a trace. */
 export function topicsPanel(panel, trace) {
-  const actions = topic => [
+  const actions = (topic, field) => [
     button("Trace", () => trace({ topic })),
     adminButton("Publish here", () => publish(topic)),
     adminButton("Alert on silence", () => setSilenceRule(topic)),
+    adminButton("Alert on value", () => setValueRule({ filter: topic, field: field() })),
   ];
   const tree = new TopicTree(topic => selection.select(topic), topic => selection.focus(topic));
   const selection = new TopicSelection(actions, topics => (tree.highlight(topics), updateLink()));

@@ -32,7 +32,7 @@ const shortened = name =>
  */
 export function valueAxis(lines, options = {}) {
   const [{ states, unit }] = lines;
-  if (!states.length) return numberAxis(lines.flatMap(line => line.points), shortened(unit), options);
+  if (!states.length) return numberAxis(lines, shortened(unit), options);
   /** @param {number} state */
   const position = state =>
     states.length < 2 ? 0.5 : STATE_MARGIN + ((1 - 2 * STATE_MARGIN) * state) / (states.length - 1);
@@ -40,12 +40,13 @@ export function valueAxis(lines, options = {}) {
 }
 
 /**
- * @param {import("./line.js").Point[]} points
+ * @param {import("./line.js").Line[]} lines
  * @param {string} unit
  * @param {AxisOptions} options
  * @returns {Axis}
  */
-function numberAxis(points, unit, { log = false, min, max }) {
+function numberAxis(lines, unit, { log = false, min, max }) {
+  const points = lines.flatMap(line => line.points);
   const warnings = [];
   const fits = /** @param {number} value */ value => !log || value > 0;
   if ((min ?? -Infinity) >= (max ?? Infinity) || !fits(min ?? 1) || !fits(max ?? 1)) {
@@ -59,7 +60,10 @@ function numberAxis(points, unit, { log = false, min, max }) {
   const limits = [min, max].filter(limit => limit !== undefined);
   if (!values.length && !limits.length) return { position: () => -FAR, ticks: [], labels: [], warnings };
 
-  const range = extremes([...shown, ...limits].map(value => ({ min: value, max: value })));
+  // An automatic axis includes the limits of the value rules.
+  const rules = lines.flatMap(line => line.limits ?? []).map(limit => limit.value);
+  const included = rules.filter(value => fits(value) && value >= (min ?? value) && value <= (max ?? value));
+  const range = extremes([...shown, ...limits, ...included].map(value => ({ min: value, max: value })));
   const grid = log ? logarithmicGrid(range) : linearGrid(range);
   const [bottom, top] = [min ?? grid[0], max ?? grid[grid.length - 1]];
   // The difference of two halves cannot overflow.

@@ -1,5 +1,6 @@
-// Paints lines and shaded periods on the canvas of a chart.
+// Paints lines, limits and shaded periods on the canvas of a chart.
 
+import { readable } from "../dom.js";
 import uPlot from "../vendor/uplot/uPlot.esm.js";
 
 /**
@@ -13,6 +14,7 @@ const DOT_RADIUS = 2;
 const DOT_SPACING_MIN = 6;
 const SHADE_WIDTH_MIN = 3;
 const HATCH_SPACING = 8;
+const DASH = 6;
 
 /** @param {string} name a custom property of the style sheet, whose value has the form `#rrggbb` */
 export const colour = name => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
@@ -59,6 +61,34 @@ export function paintLine(chart, { segments, points, states, colour: index }, { 
   ctx.stroke(means);
   ctx.fill(dots);
   ctx.restore();
+}
+
+/**
+ * Draws the limits of value rules as dashed lines.
+ * @param {uPlot} chart
+ * @param {import("quorate-api").Schemas["PlotLimit"][]} limits
+ * @param {import("./axis.js").Axis} axis
+ */
+export function paintLimits(chart, limits, { position }) {
+  const { ctx, bbox } = chart;
+  const { pxRatio } = uPlot;
+  for (const { value, label } of limits.filter(({ value }) => Math.abs(position(value) - 0.5) < 0.501)) {
+    const y = chart.valToPos(position(value), "y", true);
+    ctx.save();
+    Object.assign(ctx, { strokeStyle: colour("bad-ink"), fillStyle: colour("bad-ink"), lineWidth: pxRatio });
+    ctx.setLineDash([DASH * pxRatio, DASH * pxRatio]);
+    ctx.stroke(new Path2D(`M ${bbox.left} ${y} h ${bbox.width}`));
+    ctx.setLineDash([]);
+    ctx.font = FONT.replace(/\d+/, size => `${Number(size) * pxRatio}`);
+    // The label lies towards the middle, so that it stays inside the plot.
+    const isBelow = position(value) > 0.5;
+    const [text, x, offset] = [`alert: ${readable(label)}`, bbox.left + 4 * pxRatio, (isBelow ? 3 : -2) * pxRatio];
+    Object.assign(ctx, { textAlign: "left", textBaseline: isBelow ? "top" : "bottom" });
+    Object.assign(ctx, { strokeStyle: colour("back"), lineWidth: 3 * pxRatio, lineJoin: "round" });
+    ctx.strokeText(text, x, y + offset);
+    ctx.fillText(text, x, y + offset);
+    ctx.restore();
+  }
 }
 
 /**

@@ -3,7 +3,7 @@
 
 import { make } from "../dom.js";
 import uPlot from "../vendor/uplot/uPlot.esm.js";
-import { colour, FONT, paintLine, paintShade } from "./paint.js";
+import { colour, FONT, paintLimits, paintLine, paintShade } from "./paint.js";
 
 /**
  * @typedef {{ since_ms: number, until_ms: number }} Period
@@ -90,6 +90,7 @@ export class TimePlot {
       draw: [
         chart => shades.forEach(shade => paintShade(chart, shade)),
         chart => lines.forEach(line => paintLine(chart, line, axis)),
+        chart => paintLimits(chart, lines.flatMap(line => line.limits ?? []), axis),
       ],
       ready: [() => this.setCursor(this.#cursor)],
     };

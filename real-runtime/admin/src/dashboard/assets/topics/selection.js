@@ -15,7 +15,7 @@ export class TopicSelection {
   #selected = null;
 
   /**
-   * @param {(topic: string) => HTMLElement[]} actions creates the buttons of a topic
+   * @param {(topic: string, field: () => string) => HTMLElement[]} actions creates the buttons of a topic
    * @param {(topics: string[]) => void} onChange reports the shown topics
    */
   constructor(actions, onChange) {
@@ -73,8 +73,9 @@ export class TopicSelection {
 
   /** @param {string} topic */
   #open(topic) {
+    /** @type {TopicDetails} */
     const details = new TopicDetails(topic, {
-      actions: this.actions(topic),
+      actions: this.actions(topic, () => details.field.value),
       togglePin: () => {
         if (!this.#pinned.delete(topic)) this.#pinned.add(topic);
         this.#render();
