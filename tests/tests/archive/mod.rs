@@ -20,6 +20,7 @@ mod measured_times;
 mod power_cuts;
 #[cfg(full_campaign)]
 mod transfers;
+mod values;
 #[cfg(full_campaign)]
 mod wrong_clocks;
 
