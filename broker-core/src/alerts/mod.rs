@@ -14,6 +14,8 @@ mod members;
 mod sender;
 mod storage;
 mod table;
+#[cfg(test)]
+mod tests;
 
 pub use condition::{AlertScope, Condition, Observation, PastCondition, ReadingPosition};
 pub use sender::{AttemptResult, Channel};

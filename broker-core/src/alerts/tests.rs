@@ -1,8 +1,8 @@
 //! Members with instant links, disks and channels. The simulator tests the hand-over under faults.
 
 use super::{
-    AlertOutput, AlertScope, AlertTable, Alerter, AttemptResult, Channel, Condition, Notification, Observation,
-    PastCondition, ReadingPosition,
+    AlertOutput, AlertScope, AlertTable, Alerter, AttemptResult, Channel, Condition, Notification,
+    Observation, PastCondition, ReadingPosition,
 };
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -49,7 +49,9 @@ impl Cluster {
         while self.second < second {
             self.second += 1;
             let now = Instant::ZERO + SECOND * self.second as u32;
-            for (member, observation) in self.members.iter_mut().zip(&self.observations).filter(|_| self.second % 5 == 0) {
+            for (member, observation) in
+                self.members.iter_mut().zip(&self.observations).filter(|_| self.second % 5 == 0)
+            {
                 member.observe(now, 1_000 * self.second, observation.clone());
             }
             while (0..self.members.len()).filter(|index| self.execute(*index, now)).count() > 0 {}
@@ -61,7 +63,9 @@ impl Cluster {
         let (node, outputs) = (NodeId(index as u32 + 1), self.members[index].take_outputs(now));
         for output in outputs.iter().cloned() {
             match output {
-                AlertOutput::Send(to, message) => self.members[to.0 as usize - 1].on_message(now, node, message),
+                AlertOutput::Send(to, message) => {
+                    self.members[to.0 as usize - 1].on_message(now, node, message)
+                }
                 AlertOutput::Save(_) if self.has_hung_disks => {}
                 AlertOutput::Save(table) => {
                     self.stored = (*table).clone();
@@ -70,7 +74,8 @@ impl Cluster {
                 AlertOutput::Notify { channel, notification } => {
                     let Notification { about, is_firing, occurrence, .. } = &notification;
                     let state = if *is_firing { "firing" } else { "resolved" };
-                    self.attempts.push(format!("{} {node} {channel} {about} {state} {occurrence}", self.second));
+                    self.attempts
+                        .push(format!("{} {node} {channel} {about} {state} {occurrence}", self.second));
                     let result = (self.respond)(&channel, &notification, self.second);
                     self.members[index].on_attempted(now, &channel, result);
                 }
@@ -119,7 +124,9 @@ fn an_alert_is_not_resolved_while_no_member_can_judge_it() {
 fn each_rise_of_the_stage_is_notified_but_at_most_once_a_minute() {
     let mut cluster = Cluster::new(3, &["hook"]);
     let steps = [(0, 20), (1, 40), (2, 60), (2, 100), (0, 160), (1, 200)];
-    let attempts = steps.map(|(stage, until)| cluster.observe_everywhere(&[Condition { stage, ..shared("a") }]).run(until).len());
+    let attempts = steps.map(|(stage, until)| {
+        cluster.observe_everywhere(&[Condition { stage, ..shared("a") }]).run(until).len()
+    });
     assert_eq!(attempts, [1, 1, 0, 1, 0, 1]);
 }
 
@@ -127,7 +134,11 @@ fn each_rise_of_the_stage_is_notified_but_at_most_once_a_minute() {
 fn a_past_condition_is_reported_once_unless_an_alert_has_covered_it() {
     let past = |offset| {
         let position = |offset| ReadingPosition { arrived_ms: 7, offset };
-        vec![PastCondition { condition: shared("a"), raised_at: position(offset), ended_at: position(offset + 5) }]
+        vec![PastCondition {
+            condition: shared("a"),
+            raised_at: position(offset),
+            ended_at: position(offset + 5),
+        }]
     };
     let mut cluster = Cluster::new(3, &["hook"]);
     cluster.observations[0].past = past(10);
@@ -160,7 +171,8 @@ fn a_refused_or_failing_notification_delays_no_other_and_is_never_dropped() {
 #[test]
 fn a_requested_pause_is_respected_up_to_half_an_hour() {
     let mut cluster = Cluster::new(1, &["hook"]);
-    cluster.respond = |_, _, second| AttemptResult::Failed(if second < 10 { SECOND * 40 } else { Duration::MAX });
+    cluster.respond =
+        |_, _, second| AttemptResult::Failed(if second < 10 { SECOND * 40 } else { Duration::MAX });
     let attempts = cluster.observe_everywhere(&[shared("a")]).run(2_000);
     assert_eq!(attempts, [5, 45, 1_845].map(|second| format!("{second} 1 hook a firing 1")));
 }
@@ -193,7 +205,8 @@ fn hung_disks_delay_an_alert_by_seconds() {
 fn an_imported_alert_is_sent_only_if_in_doubt_and_is_resolved() {
     let mut cluster = Cluster::new(1, &["hook"]);
     for (about, is_delivered) in [("a", true), ("b", false)] {
-        let alert = Notification { alert: "test".to_owned(), about: about.to_owned(), ..Notification::default() };
+        let alert =
+            Notification { alert: "test".to_owned(), about: about.to_owned(), ..Notification::default() };
         cluster.members[0].import(&alert, is_delivered);
     }
     assert_eq!(cluster.run(60), ["1 1 hook b firing 1", "30 1 hook a resolved 1", "30 1 hook b resolved 1"]);

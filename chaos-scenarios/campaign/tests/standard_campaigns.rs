@@ -91,7 +91,10 @@ fn archived_readings() {
 #[test]
 fn alert_handover() {
     let family = families::find("alert-handover").expect("the family exists");
-    run("alert handover", &campaign::tasks(0, short_or_full(200, 2_000), Some(family)));
+    let summary = run("alert handover", &campaign::tasks(0, short_or_full(200, 2_000), Some(family)));
+    let mut counts = cases::CaseCounts::all(&summary.coverage);
+    counts.retain(|it| it.checker.name.starts_with("Alert") && it.judged() >= 200);
+    assert_eq!(counts.len(), 3, "both states and the order must be judged: {counts:?}");
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl AlertDriver {
         kind: &FaultKind,
         phase: FaultPhase,
     ) {
-        let Some(own) = self.nodes.iter_mut().find(|own| kind.node() == Some(own.id)) else { return };
+        let Some(own) = self.nodes.iter_mut().find(|own| target(kind) == Some(own.id)) else { return };
         match (kind, phase == FaultPhase::Started) {
             (FaultKind::Wipe { .. }, true) => {
                 own.stored = AlertTable::default();
@@ -131,7 +131,7 @@ impl AlertDriver {
     }
 
     fn faults_of(&self, node: NodeId) -> impl Iterator<Item = &FaultKind> {
-        self.faults.values().filter(move |kind| kind.node() == Some(node))
+        self.faults.values().filter(move |kind| target(kind) == Some(node))
     }
 
     fn has_fault(&self, node: NodeId, fault: AlertFault) -> bool {
@@ -312,6 +312,13 @@ impl BrokerSystem<'_> {
                 }
             }
         }
+    }
+}
+
+fn target(kind: &FaultKind) -> Option<NodeId> {
+    match kind {
+        FaultKind::Alert { node, .. } => Some(*node),
+        _ => kind.node(),
     }
 }
 
