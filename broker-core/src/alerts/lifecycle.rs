@@ -22,6 +22,8 @@ pub(super) struct Lifecycle {
     /// The conditions that hold, and the last description of those whose alerts still fire.
     tracked: BTreeMap<String, TrackedCondition>,
     past: Vec<PastCondition>,
+    /// The alerts that have fired at the previous observation, and at the last one.
+    firing: [BTreeSet<String>; 2],
     undecided: Vec<&'static str>,
     is_impaired: bool,
     /// For each firing alert that this node may resolve, the time since which its condition is absent.
@@ -46,6 +48,7 @@ impl Lifecycle {
         Lifecycle {
             tracked: BTreeMap::new(),
             past: Vec::new(),
+            firing: Default::default(),
             undecided: Vec::new(),
             is_impaired: true,
             absent_since: BTreeMap::new(),
@@ -79,6 +82,8 @@ impl Lifecycle {
         for (key, tracked) in former.into_iter().filter(|(key, _)| table.firing(key).is_some()) {
             self.tracked.insert(key, TrackedCondition { since: None, ..tracked });
         }
+        let firing = table.records.keys().filter(|key| table.firing(key).is_some()).cloned().collect_btree();
+        self.firing = [std::mem::take(&mut self.firing[1]), firing];
         self.past = observation.past;
         self.undecided = observation.undecided;
         self.is_impaired = observation.is_impaired;
@@ -99,6 +104,8 @@ impl Lifecycle {
                 describe(clock, table, &tracked.condition, tracked.since_ms, members.own)
             };
             match table.firing(key) {
+                // The resolution may be on its way, and would cause a repetition.
+                None if self.firing[0].contains(key) => {}
                 None if clock.now >= since + tracked.condition.delay => {
                     _ = table.fire(key, details(table), channels)
                 }

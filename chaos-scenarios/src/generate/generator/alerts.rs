@@ -17,6 +17,7 @@ struct AlertBuilder<'a> {
 
 /// Adds conditions within `period`. Each of their changes is followed by a fault of the nodes with a chance of
 /// `outage_percent`, and independently by a fault of the destinations with a chance of `failure_percent`.
+/// With the first chance, the run instead has only the race between a resolution and the next occurrence.
 pub(crate) fn add(
     scenario: &mut Scenario,
     rng: &mut Rng,
@@ -26,6 +27,9 @@ pub(crate) fn add(
     scenario.phases.liveness_ms += 2 * u64::from(ALERT_DEADLINE_S) * SECOND_MS;
     let nodes = scenario.topology.nodes.iter().filter(|spec| !spec.joins).map(|spec| spec.node).collect();
     let mut builder = AlertBuilder { scenario, rng, nodes, end_ms: period.max };
+    if builder.rng.chance(outage_percent, 100) {
+        return builder.stale_resolution(period.min + 10 * SECOND_MS);
+    }
     let mut subjects = vec![Some(0)];
     subjects.extend([Some(1), None].into_iter().filter(|_| builder.rng.chance(1, 2)));
     for subject in subjects {
@@ -64,6 +68,23 @@ pub(crate) fn add(
 }
 
 impl AlertBuilder<'_> {
+    /// A member is cut off while its resolution is on the way, and another one then observes the condition.
+    fn stale_resolution(&mut self, from_ms: u64) {
+        let order = cluster::shuffled(self.rng, &self.nodes);
+        let [node, successor, ..] = order[..] else { return };
+        let cause = AlertFault::Cause { subject: Some(2), is_permanent: false };
+        let ended_ms = from_ms + self.seconds(&[25]);
+        self.fault(from_ms, ended_ms, FaultKind::Alert { node, fault: cause });
+        let slow = AlertFault::DestinationSlow { extra_ms: self.seconds(&[16]) };
+        let cut_ms = ended_ms + self.seconds(&[0, 12, 15]);
+        self.fault(ended_ms, cut_ms + 4 * SECOND_MS, FaultKind::Alert { node, fault: slow });
+        let kind =
+            if self.rng.chance(3, 4) { FaultKind::Isolate { node } } else { FaultKind::Pause { node } };
+        let until_ms = cut_ms + self.seconds(&[30, 90, 90]);
+        self.fault(cut_ms, until_ms, kind);
+        self.fault(cut_ms, self.end_ms, FaultKind::Alert { node: successor, fault: cause });
+    }
+
     fn any_node(&mut self) -> NodeId {
         *self.rng.pick(&self.nodes)
     }

@@ -12,7 +12,7 @@ use crate::model::Model;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use log::{AlertLog, Arrival, seconds_before};
-use sim::history::AlertFact;
+use sim::history::{AlertFact, AlertNotification};
 use sim::scenario::{ALERT_DEADLINE_S, ALERT_SECOND, AlertDestination, AlertSubject};
 
 /// The seconds that the guarantee allows one attempt to deliver a notification.
@@ -24,9 +24,9 @@ const CONNECTED_S: u32 = 8;
 /// - Members that were not all running and connected to each other for the last 60 s.
 /// - A destination that was slow or lost replies in that time, or that refused more than one node or its only sender.
 /// - The resolution of a shared alert without a majority, and that of a node's own alert without that node.
-/// - The last notification came from a member that is still outside, and the others cannot know of it: the sender was
-///   without a majority, its attempt took more than 20 s, or stored alerts or members have been lost since. Without a
-///   majority, any last notification from outside.
+/// - The last notification came from a member that is still outside, and the others cannot know of it: it was a firing
+///   or a node's own alert, sent without a majority; its attempt took more than 20 s; or stored alerts or members have
+///   been lost since. Without a majority, any last notification from outside.
 /// - The last notification arrived in the last 60 s, from an attempt that took more than 20 s.
 pub(super) const ALERT_STATE_SHOWN: Checker = Checker {
     number: 105,
@@ -136,11 +136,11 @@ fn is_overdue(arrival: &Arrival) -> bool {
 fn is_known_to_majority(log: &AlertLog, arrival: &Arrival, at: Instant) -> bool {
     let (node, began) = (arrival.notification.node, arrival.notification.began);
     let from = seconds_before(began, CONNECTED_S);
+    let AlertNotification { subject, is_firing, .. } = arrival.notification;
+    let needs_majority = !is_firing && matches!(subject, AlertSubject::Shared(_));
+    let is_in_majority = |group: &Vec<NodeId>| group.contains(&node) && log.is_majority(group, from, began);
     !is_overdue(arrival)
-        && log
-            .groups(from, began)
-            .iter()
-            .any(|group| group.contains(&node) && log.is_majority(group, from, began))
+        && (needs_majority || log.groups(from, began).iter().any(is_in_majority))
         && !log.has_lost_table(None, from, at)
         && !log.has_changed_members(from, at)
 }
