@@ -17,6 +17,7 @@ mod notification;
 mod rules;
 mod silence;
 mod test_alert;
+mod value_quota;
 mod values;
 mod watch;
 mod webhook;

@@ -3,6 +3,7 @@
 //! The text of a condition needs no right to read the topic, so only its `reading` has values from payloads.
 
 use super::rules::quoted;
+use super::value_quota::{AlertQuota, Phase};
 use broker_core::ids::NodeId;
 use broker_core::internal::alerts::{AlertScope, Condition, Observation, PastCondition};
 use broker_core::internal::values::{
@@ -17,8 +18,6 @@ use std::net::SocketAddr;
 
 const MANY_VALUE_ALERTS: &str = "many_value_alerts";
 const RULE_INACTIVE: &str = "value_rule_inactive";
-/// The maximum number of firing alerts, and of past excursions without one. The others are summarized.
-const ALERTS_MAX: usize = 100;
 /// The number of topics that the summary names.
 const NAMED_MAX: usize = 5;
 /// How long a node must be unable to check values before that is an alert.
@@ -27,14 +26,6 @@ const PROBLEM_DELAY: Duration = Duration::from_secs(30);
 const PLOT_MARGIN_MS: i64 = 10 * 60_000;
 const HOUR_MS: i64 = 3_600_000;
 
-/// Decides which findings get an alert of their own.
-#[derive(Default)]
-pub(super) struct ValueAlerts {
-    /// For each past excursion, by its alert, its subject and its start: whether it is notified by itself. A summarized
-    /// one must not be notified later, when others expire.
-    past: BTreeMap<(ValueAlert, String, i64), bool>,
-}
-
 /// The node that describes the findings.
 pub(super) struct Reporter<'a> {
     pub(super) node: NodeId,
@@ -42,62 +33,57 @@ pub(super) struct Reporter<'a> {
     pub(super) now_ms: i64,
 }
 
-impl ValueAlerts {
-    /// Adds the conditions of `report` to `observation`.
-    pub(super) fn observe(
-        &mut self,
-        report: &ValueReport,
-        reporter: &Reporter<'_>,
-        is_firing: FiringTest<'_>,
-        observation: &mut Observation,
-    ) {
-        // Overlapping rules with one limit share their alerts.
-        let by_subject = |findings| -> BTreeMap<(ValueAlert, String), &ValueFinding> {
-            <[ValueFinding]>::iter(findings)
-                .map(|it| ((it.alert, it.rule.rule.subject(&it.topic)), it))
-                .collect()
-        };
-        let mut current = Vec::from_iter(by_subject(&report.current));
-        current.sort_by_cached_key(|((alert, about), _)| !is_firing(alert.name(), about));
-        let mut summarized = Vec::from_iter(current.iter().skip(ALERTS_MAX).map(|(_, finding)| *finding));
-        let own = current.iter().take(ALERTS_MAX);
-        observation.conditions.extend(own.map(|(_, finding)| reporter.describe(finding, false)));
-
-        let mut former = std::mem::take(&mut self.past);
-        let mut capacity = ALERTS_MAX.saturating_sub(former.values().filter(|is_own| **is_own).count());
-        for finding in &report.past {
-            let key = (finding.alert, finding.rule.rule.subject(&finding.topic), finding.excursion.since_ms);
-            let is_own = former.remove(&key).or(self.past.get(&key).copied()).unwrap_or_else(|| {
-                let has_capacity = capacity > 0;
-                capacity = capacity.saturating_sub(1);
-                has_capacity || is_firing(key.0.name(), &key.1)
+/// Adds the conditions of `report` to `observation`.
+pub(super) fn observe(
+    report: &ValueReport,
+    quota: &mut AlertQuota,
+    reporter: &Reporter<'_>,
+    is_firing: FiringTest<'_>,
+    observation: &mut Observation,
+) {
+    let phase = |it: &ValueFinding| if it.is_recovering { Phase::Recovering } else { Phase::Violating };
+    let current = report.current.iter().map(|it| (it, phase(it)));
+    let findings = Vec::from_iter(current.chain(report.past.iter().map(|it| (it, Phase::Past))));
+    let excursions = Vec::from_iter(findings.iter().map(|(it, phase)| {
+        let (alert, about) = (it.alert.name(), it.rule.rule.subject(&it.topic));
+        let is_firing = is_firing(alert, &about);
+        ((alert, about, it.excursion.since_ms), *phase, is_firing)
+    }));
+    // Overlapping rules with one limit share their alerts.
+    let (mut conditions, mut summarized) = (BTreeMap::new(), Vec::new());
+    let admitted = quota.admit(&excursions, !report.is_undecided);
+    for (((finding, phase), ((alert, about, _), ..)), is_own) in
+        findings.into_iter().zip(excursions).zip(admitted)
+    {
+        let Excursion { raised_at, last_at: ended_at, .. } = finding.excursion;
+        if !is_own {
+            summarized.push(finding);
+        } else if phase == Phase::Past {
+            observation.past.push(PastCondition {
+                condition: reporter.describe(finding, true),
+                raised_at,
+                ended_at,
             });
-            self.past.insert(key, is_own);
-            let Excursion { raised_at, last_at: ended_at, .. } = finding.excursion;
-            match is_own {
-                true => observation.past.push(PastCondition {
-                    condition: reporter.describe(finding, true),
-                    raised_at,
-                    ended_at,
-                }),
-                false => summarized.push(finding),
-            }
+        } else {
+            conditions.insert((alert, about), reporter.describe(finding, false));
         }
-        observation.conditions.extend(summary(summarized));
-        if report.is_undecided {
-            self.past.append(&mut former);
-            let names = [ValueAlert::OutOfRange.name(), ValueAlert::Unreadable.name(), MANY_VALUE_ALERTS];
-            observation.undecided.extend(names);
-        }
-        observation.conditions.extend(report.unarchived.iter().map(|rule| unarchived(rule)));
-        observation.conditions.extend(report.problem.iter().map(|problem| {
-            let text = format!("node {} does not check all value rules: {problem}", reporter.node);
-            Condition {
-                delay: PROBLEM_DELAY,
-                ..Condition::new(RULE_INACTIVE, format!("node {}", reporter.node), text)
-            }
-        }));
     }
+    observation.conditions.extend(conditions.into_values().chain(summary(summarized)));
+    if report.is_undecided {
+        observation.undecided.extend([
+            ValueAlert::OutOfRange.name(),
+            ValueAlert::Unreadable.name(),
+            MANY_VALUE_ALERTS,
+        ]);
+    }
+    observation.conditions.extend(report.unarchived.iter().map(|rule| unarchived(rule)));
+    observation.conditions.extend(report.problem.iter().map(|problem| {
+        let text = format!("node {} does not check all value rules: {problem}", reporter.node);
+        Condition {
+            delay: PROBLEM_DELAY,
+            ..Condition::new(RULE_INACTIVE, format!("node {}", reporter.node), text)
+        }
+    }));
 }
 
 impl Reporter<'_> {

@@ -3,7 +3,8 @@
 use super::host::{self, BackupWatch, BridgeCertificateWatch, HostObservations};
 use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence::{self, RetainedScan};
-use super::values::{Reporter, ValueAlerts, public_dashboard};
+use super::value_quota::AlertQuota;
+use super::values::{self, Reporter, public_dashboard};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::alerts::{Alerter, Observation};
@@ -34,7 +35,7 @@ pub(super) struct RuleWatch {
     backups: BackupWatch,
     bridge_certificates: BridgeCertificateWatch,
     retained_scan: RetainedScan,
-    value_alerts: ValueAlerts,
+    value_quota: AlertQuota,
     host_name: Option<String>,
     failed_logins: SlidingWindowCounter,
     quota_refusals: SlidingWindowCounter,
@@ -61,7 +62,7 @@ impl RuleWatch {
             backups: BackupWatch::new(config.backup.clone()),
             bridge_certificates: BridgeCertificateWatch::default(),
             retained_scan: RetainedScan::default(),
-            value_alerts: ValueAlerts::default(),
+            value_quota: AlertQuota::default(),
             host_name: host_name().ok(),
             failed_logins: SlidingWindowCounter::new(),
             quota_refusals: SlidingWindowCounter::new(),
@@ -106,7 +107,7 @@ impl RuleWatch {
             dashboard: dashboard.as_deref(),
             now_ms: clock::wall().as_millis() as i64,
         };
-        self.value_alerts.observe(&report, &reporter, &is_firing, observation);
+        values::observe(&report, &mut self.value_quota, &reporter, &is_firing, observation);
     }
 
     fn rule_input(&mut self, node: &mut dyn AlertMetricsSource) -> RuleInput {
