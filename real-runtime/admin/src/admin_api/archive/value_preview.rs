@@ -6,8 +6,11 @@ use quorate_common::admin_types::v1::values::{CurrentValue, ValuePreview, ValueS
 use quorate_recorder::archive::{ArchiveReader, FileError};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
 const CHECKED_MAX: u64 = 2_000;
+/// No further topic is checked after this time. A query has the lowest priority, so it is slow on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(5);
 const LISTED_MAX: usize = 20;
 
 /// The preview of `rule` at the time `now_ms`, for the topics that are `is_visible`.
@@ -19,6 +22,8 @@ pub(super) fn preview(
 ) -> Result<ValuePreview, FileError> {
     let (mut preview, mut fields, mut has_field, mut problem) =
         (ValuePreview::default(), BTreeSet::new(), false, None);
+    // The thread runs outside the runtime's clock.
+    let began = Instant::now();
     let total = view.last_rows(&|topic| rule.matches(topic) && is_visible(topic), &mut |row| {
         let (time_ms, value) = rule.latest_value(&row);
         let state = match rule.rule.judge(&value) {
@@ -39,7 +44,8 @@ pub(super) fn preview(
         preview.unreadable += u64::from(state == ValueState::Unreadable);
         let age_s = (now_ms - time_ms).max(0) as u64 / 1_000;
         preview.topics.push(CurrentValue { topic: row.topic.to_string(), value: value.text(), state, age_s });
-        if preview.checked < CHECKED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let continues = preview.checked < CHECKED_MAX && began.elapsed() < TIMEOUT;
+        if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     preview.total = total;
     preview.topics.sort_by_key(|topic| topic.state);
