@@ -419,41 +419,6 @@ const TESTS = {
     await page.lists("topic_silent", /resolved.*came at \d+ \w+, \d\d:/);
   },
 
-  async "value rules: preview, add, follow the alert to its plot, change, remove"() {
-    const [filter, topic, field] = [`${html("cold")}/+`, `${html("cold")}/1`, html("celsius")];
-    await page.click("Alerts");
-    await page.click("Add value rule");
-    await page.fill({ filter, field, above: "-70", amount: "0" });
-    await page.click("Save rule");
-    await page.shows("quorate archive add");
-    const archive = (method, query, body) =>
-      fetch(`${served.url}api/v1/archive/filter${query}`, {
-        method,
-        body,
-        headers: { Authorization: `Bearer ${ADMIN_TOKEN}`, "Content-Type": "application/json" },
-      });
-    assert.ok((await archive("PUT", "", JSON.stringify({ filter }))).ok);
-    assert.ok(await (await cluster.accepted("cold")).publish(topic, JSON.stringify({ [field]: -61.5 })));
-    await page.click("Save rule");
-    await page.shows("1 matching topic: 1 out of range", "-61.5");
-    await page.submit("Save rule");
-    await page.lists(filter, /above -70.*at once.*out of range/s);
-    await assertReadableOnPhone();
-    await tab.value(`document.querySelector(".value-rules a").click()`);
-    await page.shows("alert: above -70");
-    await page.click("Alerts");
-    await page.click("Change", filter);
-    await page.fill({ above: "-50", below: "-90" });
-    await page.click("Save rule");
-    await page.shows("in range");
-    await page.submit("Save rule");
-    await page.lists(filter, /below -90 or above -50/);
-    await page.click("Remove", filter);
-    await page.submit("Remove rule");
-    await page.shows("There are no value rules");
-    assert.ok((await archive("DELETE", `?${new URLSearchParams({ filter })}`)).ok);
-  },
-
   async "topics: open the tree, plot a JSON field, and list and download its samples"() {
     const [root, field] = [html("tree"), html("celsius")];
     const publish = async (node, value) =>
@@ -612,6 +577,36 @@ const TESTS = {
     await page.click("Use admin token");
     await page.submit("Log in", { token: ADMIN_TOKEN });
     await page.shows("min 37 · max 37", "2 topics");
+    await page.click("Nodes");
+  },
+
+  // The previous test has archived `kept/#`.
+  async "value rules: preview, add, follow the alert to its plot, change, remove"() {
+    const [filter, topic, field] = [`kept/${html("cold")}/+`, `kept/${html("cold")}/1`, html("celsius")];
+    await page.click("Alerts");
+    await page.click("Add value rule");
+    await page.fill({ filter: "unarchived", field, above: "-70", amount: "0" });
+    await page.click("Save rule");
+    await page.shows("quorate archive add");
+    assert.ok(await (await cluster.accepted("cold")).publish(topic, JSON.stringify({ [field]: -61.5 })));
+    await page.fill({ filter });
+    await page.click("Save rule");
+    await page.shows("1 matching topic: 1 out of range", "-61.5");
+    await page.submit("Save rule");
+    await page.lists(filter, /above -70.*at once.*out of range/s);
+    await assertReadableOnPhone();
+    await tab.value(`document.querySelector(".value-rules a").click()`);
+    await page.shows("alert: above -70");
+    await page.click("Alerts");
+    await page.click("Change", filter);
+    await page.fill({ above: "-50", below: "-90" });
+    await page.click("Save rule");
+    await page.shows("in range");
+    await page.submit("Save rule");
+    await page.lists(filter, /below -90 or above -50/);
+    await page.click("Remove", filter);
+    await page.submit("Remove rule");
+    await page.shows("There are no value rules");
     await page.click("Nodes");
   },
 
