@@ -97,7 +97,7 @@ impl ExcursionTracker {
             // An unreadable value is no recovery.
             (ValueAlert::OutOfRange, Verdict::Unreadable) => {}
             (ValueAlert::OutOfRange, Verdict::Beyond(excess)) => {
-                self.on_violation(sample, excess, now, previous_ms)
+                self.on_violation(sample, excess, now, previous_ms);
             }
             (ValueAlert::Unreadable, Verdict::Unreadable) => self.on_violation(sample, 0.0, now, previous_ms),
             (ValueAlert::OutOfRange, Verdict::Near) => self.on_good(rule, sample, false, now),
