@@ -70,9 +70,14 @@ impl ArchiveGap {
         matches!(self.reason, GapReason::MissedImport | GapReason::Damaged)
     }
 
+    /// Whether the gap is a loss whose times depend on a node's clock.
+    pub(crate) fn depends_on_clock(&self) -> bool {
+        self.is_reported() && self.reason != GapReason::MissedImport
+    }
+
     /// Extends the gap to its place on a clock that is ahead by `skew_ms`.
     pub(crate) fn widen(&mut self, skew_ms: i64) {
-        if self.is_reported() && self.reason != GapReason::MissedImport {
+        if self.depends_on_clock() {
             self.from_ms = (self.from_ms + skew_ms.min(0)).max(0);
             self.to_ms = (self.to_ms + skew_ms.max(0)).min(LATEST_MS);
         }
@@ -113,6 +118,46 @@ impl fmt::Display for GapReason {
             GapReason::WrongClock => "readings were stamped by a wrong clock, and had expired on arrival",
             GapReason::MissedImport => "the readings of an import are missing",
             GapReason::Damaged => "the archive's file was damaged",
+        })
+    }
+}
+
+/// Bounds on the time by which this node's clock is ahead of another member's.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ClockSkew {
+    pub(crate) min_ms: i64,
+    pub(crate) max_ms: i64,
+}
+
+/// The gaps of another member's copy, in the times of its clock.
+#[derive(Clone)]
+pub(crate) struct MemberGaps {
+    pub(crate) gaps: Vec<ArchiveGap>,
+    pub(crate) skew: ClockSkew,
+}
+
+impl MemberGaps {
+    /// The gaps, extended to their places on this node's clock. The clocks may have agreed when a gap was opened.
+    pub(crate) fn widened(&self) -> Vec<ArchiveGap> {
+        let mut gaps = self.gaps.clone();
+        for gap in &mut gaps {
+            gap.widen(self.skew.min_ms.min(0));
+            gap.widen(self.skew.max_ms.max(0));
+        }
+        gaps
+    }
+
+    /// Extends `own` towards its place on the member's clock, as far as the member has a gap too.
+    pub(crate) fn extend(&self, own: ArchiveGap) -> ArchiveGap {
+        let mut widest = own;
+        // This bound is the closer one, because the member reads its clock at the end of a call.
+        widest.widen(-self.skew.max_ms);
+        let ArchiveGap { from_ms: first_ms, to_ms: last_ms, .. } = widest;
+        // An endless gap only says that the member has not passed a barrier.
+        let theirs = self.gaps.iter().filter(|gap| gap.depends_on_clock() && gap.to_ms < LATEST_MS);
+        theirs.filter(|gap| gap.from_ms <= last_ms && first_ms <= gap.to_ms).fold(own, |own, gap| {
+            let from_ms = own.from_ms.min(gap.from_ms.max(first_ms));
+            ArchiveGap { from_ms, to_ms: own.to_ms.max(gap.to_ms.min(last_ms)), ..own }
         })
     }
 }

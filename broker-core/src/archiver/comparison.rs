@@ -10,6 +10,7 @@ use super::frame::{Call, InventoryReply};
 use super::local_copy::PendingJob;
 use super::turn::interval;
 use crate::archive::error::CopyError;
+use crate::archive::gaps::ClockSkew;
 use crate::archive::inventory::{Digest, HOUR_MS, HourDigests};
 use crate::archive::row::{RowPage, RowRange};
 use crate::archive::store::WriteJob;
@@ -26,8 +27,8 @@ pub(super) struct Comparison {
     /// The first hour whose readings may still be in flight.
     settled_end: i64,
     began_ms: i64,
-    /// The time by which this node's clock is ahead of the member's, if the two certainly differ.
-    pub(super) skew_ms: i64,
+    /// Zero, unless the two clocks certainly differ.
+    pub(super) skew: ClockSkew,
     step: ComparisonStep,
 }
 
@@ -72,7 +73,7 @@ impl Comparison {
             epoch,
             settled_end: end,
             began_ms: cx.turn.now_ms,
-            skew_ms: 0,
+            skew: ClockSkew::default(),
             step: ComparisonStep::Inventory(cx.call(member, call)),
         })
     }
@@ -88,9 +89,11 @@ impl Comparison {
             match &mut self.step {
                 ComparisonStep::Inventory(call) => {
                     let theirs = ready!(call.poll())?;
-                    if !(self.began_ms - ROUNDING_MS..=cx.turn.now_ms + ROUNDING_MS).contains(&theirs.time_ms)
-                    {
-                        self.skew_ms = cx.turn.now_ms - theirs.time_ms;
+                    // The member has read its clock during the call. This node's clock may have been set back since.
+                    let [first_ms, last_ms] = [self.began_ms, cx.turn.now_ms].map(|it| it - theirs.time_ms);
+                    if first_ms > ROUNDING_MS || last_ms < -ROUNDING_MS {
+                        self.skew.min_ms = first_ms.min(last_ms) - ROUNDING_MS;
+                        self.skew.max_ms = first_ms.max(last_ms) + ROUNDING_MS;
                     }
                     // Without the latest policy, the other copy has no gap for an import that it has missed.
                     if file.policy.imports.iter().any(|import| !theirs.inventory.imports.contains(&import.id))

@@ -6,7 +6,7 @@
 use crate::archive::budget::{ArchiveBudget, BudgetRule, FileUsage};
 use crate::archive::copy_state::{CopyCoverage, CopyState};
 use crate::archive::exclusions::{self, RowExclusions};
-use crate::archive::gaps::{self, ArchiveGap, GapReason};
+use crate::archive::gaps::{self, ArchiveGap, GapReason, MemberGaps};
 use crate::archive::inventory::{ArchiveInventory, HourDigests};
 use crate::archive::policy::{ArchiveImport, ArchivePolicy, ArrivalPeriod};
 use crate::archive::policy_change::IMPORTS_MAX;
@@ -210,22 +210,43 @@ impl OpenFile {
         self.state.gaps.iter().any(|gap| !gap.is_final)
     }
 
-    /// The gaps of another member's copy, and those that this copy has inherited. That copy may not have inherited
-    /// them yet.
-    pub(super) fn with_inherited(&self, theirs: &[ArchiveGap]) -> Vec<ArchiveGap> {
+    /// The periods that another member's copy may lack, on this node's clock. They include the gaps that this copy has
+    /// inherited, because the member may not have had them when it reported `theirs`.
+    fn lacking_at_member(&self, theirs: &MemberGaps) -> Vec<ArchiveGap> {
         let started_ms = self.policy.started_ms.unwrap_or(0);
         let inherited = self.state.gaps.iter().filter(|gap| gap.is_final && gap.to_ms <= started_ms);
-        let mut gaps = Vec::from_iter(theirs.iter().chain(inherited).copied());
+        let mut gaps = theirs.widened();
+        gaps.extend(inherited);
         gaps::normalize(&mut gaps);
         gaps
     }
 
-    /// Like [`OpenFile::reconcile`], for a member whose clock is ahead by `skew_ms`. This copy may have inherited gaps
-    /// since the member reported `theirs`.
-    pub(super) fn reconcile_with_member(&mut self, theirs: &[ArchiveGap], skew_ms: i64) {
-        let theirs = self.with_inherited(theirs);
-        self.state.gaps.iter_mut().for_each(|gap| gap.widen(-skew_ms));
-        self.reconcile(&theirs);
+    /// Whether a member with the gaps `theirs` vouches for a part of this copy's gaps.
+    pub(super) fn can_shrink_gaps(&self, theirs: &MemberGaps) -> bool {
+        let lacking = self.lacking_at_member(theirs);
+        self.state.gaps.iter().any(|gap| gap.is_reported() && !gap.is_covered_by(&lacking))
+    }
+
+    /// Like [`OpenFile::reconcile`], for a member whose clock may differ. This can only shrink the gaps.
+    pub(super) fn reconcile_with_member(&mut self, theirs: &MemberGaps) {
+        self.reconcile(&self.lacking_at_member(theirs));
+    }
+
+    /// Extends the parts of `were_open` that are final by now to the times that the `members` have for them, because
+    /// their clocks may be the right ones. Earlier final gaps are not extended again.
+    pub(super) fn extend_final_gaps(&mut self, were_open: &[ArchiveGap], members: &[MemberGaps]) {
+        let mut extended = Vec::new();
+        for gap in self.state.gaps.iter().filter(|gap| gap.is_final) {
+            for open in were_open.iter().filter(|it| it.from_ms <= gap.to_ms && gap.from_ms <= it.to_ms) {
+                let (from_ms, to_ms) = (gap.from_ms.max(open.from_ms), gap.to_ms.min(open.to_ms));
+                let part = ArchiveGap { from_ms, to_ms, ..*gap };
+                extended.extend(members.iter().map(|theirs| theirs.extend(part)).filter(|it| *it != part));
+            }
+        }
+        if !extended.is_empty() {
+            self.state.gaps.append(&mut extended);
+            self.on_gaps_changed();
+        }
     }
 
     /// Records that this copy has fetched all rows of a copy with the gaps `theirs`.

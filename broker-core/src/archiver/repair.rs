@@ -5,7 +5,7 @@ use super::context::ArchiveContext;
 use super::turn::interval;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
-use crate::archive::gaps::{ArchiveGap, GapReason};
+use crate::archive::gaps::{ArchiveGap, GapReason, MemberGaps};
 use crate::archive::inventory::HourDigests;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
@@ -24,9 +24,12 @@ pub(super) struct Repair {
     better: BTreeSet<NodeId>,
     /// The members' digests of fetched hours that still differ, because this copy has more rows or refuses some.
     fetched: BTreeMap<NodeId, HourDigests>,
-    /// The gaps and the clock skew of each incomplete member in this round. With a wrong clock, two copies can lack
-    /// the same reading although their gaps are disjoint. So these count only after all members have been asked.
-    deferred: Vec<(Vec<ArchiveGap>, i64)>,
+    /// The gaps of each incomplete member in this round. With a wrong clock, two copies can lack the same reading
+    /// although their gaps are disjoint. So these count only after all members have been asked.
+    deferred: Vec<MemberGaps>,
+    /// This copy's unresolved gaps at the start of this round, and the gaps of all members that have answered in it.
+    were_open: Vec<ArchiveGap>,
+    answers: Vec<MemberGaps>,
     last_round_at: Instant,
     round: Option<Round>,
 }
@@ -67,7 +70,8 @@ impl Repair {
         else {
             return Poll::Ready(());
         };
-        self.deferred.drain(..).for_each(|(theirs, skew_ms)| file.reconcile_with_member(&theirs, skew_ms));
+        self.deferred.drain(..).for_each(|theirs| file.reconcile_with_member(&theirs));
+        file.extend_final_gaps(&self.were_open, &self.answers);
         if file.has_open_gap()
             && file.policy.holders.iter().all(|it| *it == own.0 || self.compared.contains(&NodeId(*it)))
         {
@@ -85,6 +89,7 @@ impl Repair {
                 cx.findings.new_gap = Some((*gap, cx.turn.now));
             }
             file.finalize_gaps();
+            file.extend_final_gaps(&self.were_open, &self.answers);
         }
         Poll::Ready(())
     }
@@ -112,6 +117,8 @@ impl Repair {
         if self.last_round_at > Instant::ZERO || !is_urgent {
             ready!(cx.turn.poll_until(ArchiveTimer::Repair, self.last_round_at + pause));
         }
+        self.were_open = file.state.gaps.iter().copied().filter(ArchiveGap::is_unresolved).collect();
+        self.answers.clear();
         // A former holder may have the only other copy.
         let mut members = cx.members();
         members.retain(|it| *it != cx.turn.own && (cx.is_reachable(*it) || policy.holders.contains(&it.0)));
@@ -146,7 +153,7 @@ impl Repair {
     fn on_compared(
         &mut self,
         cx: &mut ArchiveContext<'_>,
-        &Comparison { member, skew_ms, .. }: &Comparison,
+        &Comparison { member, skew, .. }: &Comparison,
         compared: Compared,
         is_whole: bool,
     ) {
@@ -159,17 +166,19 @@ impl Repair {
             (compared.theirs.inventory, compared.theirs.has_passed_barrier);
         inventory.hours.retain(|hour, digest| file.usage.hours.get(hour) != Some(digest));
         self.fetched.insert(member, inventory.hours);
-        inventory.gaps.iter_mut().for_each(|gap| gap.widen(skew_ms));
-        let theirs = file.with_inherited(&inventory.gaps);
+        let theirs = MemberGaps { gaps: inventory.gaps, skew };
         if is_whole {
-            if theirs.iter().any(ArchiveGap::is_unresolved) {
-                self.deferred.push((theirs, skew_ms));
+            if theirs.gaps.iter().any(ArchiveGap::is_unresolved) {
+                self.deferred.push(theirs.clone());
             } else {
-                file.reconcile_with_member(&theirs, skew_ms);
+                file.reconcile_with_member(&theirs);
             }
             self.compared.extend(has_passed_barrier.then_some(member));
-        } else if file.state.gaps.iter().any(|gap| gap.is_reported() && !gap.is_covered_by(&theirs)) {
+        } else if file.can_shrink_gaps(&theirs) {
             self.better.insert(member);
         }
+        self.answers.push(theirs);
+        // A clock may be corrected before the round ends, and that does not widen a final gap.
+        file.extend_final_gaps(&self.were_open, &self.answers);
     }
 }

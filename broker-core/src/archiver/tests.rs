@@ -4,7 +4,7 @@ use super::open_file::OpenFile;
 use super::queue_rules::{check_filter_starts, on_attached, on_deliveries, on_subscribed};
 use crate::archive::budget::{BudgetRule, DiskSample};
 use crate::archive::copy_state::CopyState;
-use crate::archive::gaps::{ArchiveGap, GapReason};
+use crate::archive::gaps::{ArchiveGap, ClockSkew, GapReason, MemberGaps};
 use crate::archive::inventory::HOUR_MS;
 use crate::archive::policy::{ArchiveFilter, ArchiveImport, ArchivePolicy, ArrivalPeriod, Deletion};
 use crate::archive::policy_change::IMPORTS_MAX;
@@ -158,9 +158,9 @@ fn a_repeated_import_closes_its_own_gap_but_not_that_of_another_one() {
 fn an_inherited_gap_survives_a_comparison_with_a_copy_that_lacks_it() {
     let mut file = new_file();
     let gap = ArchiveGap { from_ms: 10, to_ms: 20, reason: GapReason::Restored, is_final: true };
-    let theirs = new_file().state.gaps;
+    let theirs = MemberGaps { gaps: new_file().state.gaps, skew: ClockSkew::default() };
     file.inherit_gaps(&[gap]);
-    file.reconcile_with_member(&theirs, 0);
+    file.reconcile_with_member(&theirs);
     assert!(file.state.gaps.contains(&gap));
 }
 
@@ -177,4 +177,36 @@ fn a_filter_that_starts_and_is_removed_between_two_checks_leaves_no_gap() {
     on_subscribed(&mut file, SessionId(1), &policy.filters, START_MS + 20);
     check_filter_starts(&mut file, START_MS + 20);
     assert!(!file.state.gaps.iter().any(ArchiveGap::is_reported), "{:?}", file.state.gaps);
+}
+
+/// A member with one gap, whose clock is 2.5 s ahead.
+fn fast_member(from_ms: i64, to_ms: i64, is_final: bool) -> MemberGaps {
+    let gap = ArchiveGap::open(START_MS + from_ms, START_MS + to_ms, GapReason::QueueFull);
+    let skew = ClockSkew { min_ms: -2_500, max_ms: -2_500 };
+    MemberGaps { gaps: vec![ArchiveGap { is_final, ..gap }], skew }
+}
+
+#[test]
+fn a_gap_takes_the_times_of_another_clock_only_once() {
+    for is_final in [false, true] {
+        let (mut file, theirs) = (new_file(), fast_member(1, 60_000, is_final));
+        file.add_gap(START_MS + 100, START_MS + 200, GapReason::SessionLost);
+        for _ in 0..3 {
+            let were_open = Vec::from_iter(file.state.gaps.iter().copied().filter(ArchiveGap::is_unresolved));
+            for _ in 0..2 {
+                file.reconcile_with_member(&theirs);
+                file.finalize_gaps();
+                file.extend_final_gaps(&were_open, std::slice::from_ref(&theirs));
+            }
+            assert_eq!(gaps(&file), [(START_MS + 100, START_MS + 2_700, GapReason::SessionLost)]);
+        }
+    }
+}
+
+#[test]
+fn gaps_that_are_further_apart_than_the_clocks_fill_each_other() {
+    let mut file = new_file();
+    file.add_gap(START_MS + 100, START_MS + 200, GapReason::SessionLost);
+    file.reconcile_with_member(&fast_member(2_701, 3_000, true));
+    assert_eq!(gaps(&file), []);
 }

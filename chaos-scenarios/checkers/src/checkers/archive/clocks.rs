@@ -4,6 +4,7 @@ use crate::model::Model;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::scenario::FaultKind;
+use std::ops::RangeInclusive;
 
 /// The error of a node's reading of its wall clock.
 const ROUNDING_MS: i64 = 3;
@@ -46,6 +47,14 @@ impl WallClocks {
     /// The highest time that a clock can have shown by `at`.
     pub(super) fn latest_ms(&self, at: Instant) -> i64 {
         self.offsets_by(at).max().unwrap_or(0) + at.as_millis() as i64 + self.drift_ms + ROUNDING_MS
+    }
+
+    /// The times of the period from `from` to `until` on all clocks, also after they have been set.
+    pub(super) fn on_any_clock(&self, from: Instant, until: Instant) -> RangeInclusive<i64> {
+        let offsets = || self.offsets.iter().map(|(_, offset_ms)| *offset_ms);
+        let margin_ms = self.drift_ms + ROUNDING_MS;
+        offsets().min().unwrap_or(0) + from.as_millis() as i64 - margin_ms
+            ..=offsets().max().unwrap_or(0) + until.as_millis() as i64 + margin_ms
     }
 
     /// The highest time that the clock of `node` can show at the end of the run.

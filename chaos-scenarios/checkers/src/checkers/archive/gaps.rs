@@ -114,12 +114,10 @@ fn precedes_old_holder(model: &Model<'_>, clocks: &WallClocks, gap: &ArchiveGap)
     model.archive.commands.iter().filter(|it| matches!(it.command, ArchiveCommand::AddFilter { .. })).any(
         |it| {
             let (from, until) = (model.at(it.submitted), model.at(it.submitted) + HEALTH_SAMPLE_PERIOD);
-            let (first_ms, last_ms) = (clocks.earliest_ms(from, until), clocks.latest_ms(until));
-            // Each comparison between different clocks widens a gap.
-            let may_be_widened = clocks.spread_ms() > 0 && gap.reason == GapReason::NotSubscribed;
-            let is_at_start = first_ms <= gap.from_ms && gap.to_ms <= last_ms
-                || may_be_widened && gap.from_ms <= last_ms && first_ms <= gap.to_ms;
-            is_at_start && upgraded_at.is_none_or(|at| at > from)
+            let start = clocks.on_any_clock(from, until);
+            upgraded_at.is_none_or(|at| at > from)
+                && start.contains(&gap.from_ms)
+                && start.contains(&gap.to_ms)
         },
     )
 }
