@@ -51,6 +51,8 @@ pub(super) struct LocalCopy {
     /// The epoch of the latest `Open`.
     epoch: u32,
     jobs: BTreeMap<u64, SubmittedJob>,
+    /// The sum of the clock's steps since the file was last open.
+    missed_clock_step_ms: i64,
 }
 
 enum FileState {
@@ -81,6 +83,7 @@ impl LocalCopy {
             backoff: Backoff::default(),
             epoch: turn.rng.next_u64() as u32,
             jobs: BTreeMap::new(),
+            missed_clock_step_ms: 0,
         }
     }
 
@@ -101,8 +104,9 @@ impl LocalCopy {
             FileState::Opening(job) => {
                 match job.poll() {
                     Poll::Ready(Ok(StoreReply::Opened(state, usage))) => {
-                        self.state =
-                            FileState::Open(Box::new(OpenFile::new(self.epoch, *state, usage, policy)));
+                        let mut file = Box::new(OpenFile::new(self.epoch, *state, usage, policy));
+                        file.on_clock_set(std::mem::take(&mut self.missed_clock_step_ms));
+                        self.state = FileState::Open(file);
                         self.error = None;
                     }
                     Poll::Ready(_) => {
@@ -154,6 +158,14 @@ impl LocalCopy {
 
     pub(super) fn file_mut(&mut self) -> Option<&mut OpenFile> {
         if let FileState::Open(file) = &mut self.state { Some(file) } else { None }
+    }
+
+    /// Passes a step of the clock to the file, now or when it is opened.
+    pub(super) fn on_clock_set(&mut self, by_ms: i64) {
+        match self.file_mut() {
+            Some(file) => file.on_clock_set(by_ms),
+            None => self.missed_clock_step_ms += by_ms,
+        }
     }
 
     /// Waits until the file is open, unless it has failed or does not exist.

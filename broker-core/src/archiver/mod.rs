@@ -77,7 +77,7 @@ pub(crate) struct Archiver {
     options: ArchiveOptions,
     turn: ArchiveTurn,
     /// The system time minus the monotonic time, at the last pass.
-    clock_offset_ms: i64,
+    clock_offset_ms: Option<i64>,
     /// The timer that is set at the gateway.
     timer: Option<(Instant, ArchiveTimer)>,
     /// The revision of the settings that `policy` was read from, and whether the cluster could keep an archive.
@@ -119,7 +119,7 @@ impl Archiver {
         };
         Archiver {
             options,
-            clock_offset_ms: 0,
+            clock_offset_ms: None,
             timer: None,
             version: None,
             policy: None,
@@ -196,11 +196,9 @@ impl Archiver {
         }
         let (now_ms, elapsed_ms) =
             (gateway.system_time().as_millis() as i64, self.turn.now.as_millis() as i64);
-        let previous_ms = std::mem::replace(&mut self.clock_offset_ms, now_ms - elapsed_ms);
-        self.copy
-            .file_mut()
-            .into_iter()
-            .for_each(|file| file.on_clock_set(self.clock_offset_ms - previous_ms));
+        if let Some(previous_ms) = self.clock_offset_ms.replace(now_ms - elapsed_ms) {
+            self.copy.on_clock_set(now_ms - elapsed_ms - previous_ms);
+        }
         self.turn.now_ms = now_ms;
         let queue_bytes = context::queues(routing).get(&self.turn.own).map_or(0, |(_, bytes)| *bytes);
         let budget =

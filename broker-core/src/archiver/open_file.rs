@@ -79,6 +79,7 @@ impl OpenFile {
                 self.remember_import(*id);
             }
         }
+        self.repeat_gaps_after_start();
         self.is_dirty |= self.state != before;
         self.count_filter_starts();
     }
@@ -188,14 +189,44 @@ impl OpenFile {
         match (self.state.synced_ms, self.policy.started_ms) {
             (0, None) => self.add_gap(0, now_ms, GapReason::Starting),
             (0, Some(started_ms)) => self.add_gap(0, now_ms.max(started_ms + 1), GapReason::NoCopy),
+            // The clock has been set back, so the barrier may have been passed at any time.
+            (synced_ms, Some(started_ms)) if synced_ms - now_ms >= CLOCK_JUMP_MS_MIN => {
+                self.add_gap(now_ms.min(started_ms + 1), synced_ms, reason);
+            }
             (synced_ms, _) => self.add_gap(synced_ms, now_ms, reason),
+        }
+    }
+
+    /// Opens a gap for queued readings with these arrival times. They have arrived since the last barrier. If the times
+    /// contradict that, a gateway's clock differs, and a comparison also needs the gap on this node's clock.
+    pub(super) fn add_arrival_gap(&mut self, from_ms: i64, to_ms: i64, now_ms: i64, reason: GapReason) {
+        self.add_gap(from_ms, to_ms, reason);
+        if to_ms < self.state.synced_ms - CLOCK_JUMP_MS_MIN || from_ms > now_ms + CLOCK_JUMP_MS_MIN {
+            self.add_unsynced_gap(now_ms, reason);
         }
     }
 
     pub(super) fn add_gap(&mut self, from_ms: i64, to_ms: i64, reason: GapReason) {
         self.state.gaps.push(ArchiveGap::open(from_ms, to_ms, reason));
+        self.repeat_gaps_after_start();
         self.gap_version += 1;
         self.on_gaps_changed();
+    }
+
+    /// Repeats each open gap that a wrong clock has dated before the archive's start, in the first millisecond after it.
+    /// A new file reports no earlier time as missing, so two copies would otherwise close each other's gaps.
+    fn repeat_gaps_after_start(&mut self) {
+        let Some(started_ms) = self.policy.started_ms else { return };
+        // Damage can also hit imported readings, which do precede the start.
+        let is_misdated = |gap: &&ArchiveGap| {
+            gap.to_ms <= started_ms
+                && (gap.reason != GapReason::Damaged || self.state.synced_ms <= started_ms)
+        };
+        let open = self.state.gaps.iter().filter(|gap| !gap.is_final && gap.depends_on_clock());
+        let repeated =
+            open.filter(is_misdated).map(|gap| ArchiveGap::open(started_ms + 1, started_ms + 1, gap.reason));
+        self.state.gaps.extend(Vec::from_iter(repeated));
+        gaps::normalize(&mut self.state.gaps);
     }
 
     /// Extends the open gaps to their places on a clock that has jumped `by_ms`, because either time may be right.

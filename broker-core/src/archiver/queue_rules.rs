@@ -83,14 +83,15 @@ pub(super) fn on_deliveries(file: &mut OpenFile, deliveries: Vec<ArchiveDelivery
                 let unknown = DroppedPeriod { from_ms: synced_ms, to_ms: now_ms };
                 let period = serde_json::from_slice(&message.payload).unwrap_or(unknown);
                 let reason = if file.is_over_budget() { GapReason::DiskBudget } else { GapReason::QueueFull };
-                file.add_gap(period.from_ms, period.to_ms, reason);
+                file.add_arrival_gap(period.from_ms, period.to_ms, now_ms, reason);
                 continue;
             }
             _ => to_row(message, offset),
         };
         if file.is_full() {
             let previous_ms = file.state.queue.discarded_ms.replace(row.arrived_ms);
-            file.add_gap(previous_ms.unwrap_or(row.arrived_ms), row.arrived_ms, GapReason::DiskBudget);
+            let from_ms = previous_ms.unwrap_or(row.arrived_ms);
+            file.add_arrival_gap(from_ms, row.arrived_ms, now_ms, GapReason::DiskBudget);
             continue;
         }
         file.state.queue.discarded_ms = None;
