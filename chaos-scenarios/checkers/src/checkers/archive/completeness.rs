@@ -2,12 +2,12 @@
 
 use super::clocks::WallClocks;
 use super::conditions::{LOST_LOG, is_hidden, may_lose_log};
-use super::owed::{self, OwedReading, Reading};
+use super::owed::{self, Reading};
 use super::removal::may_be_removed;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
-use crate::model::Model;
 use crate::model::archive::{FinishedExport, key_of};
+use crate::model::{Model, RecordIndex};
 use std::collections::BTreeSet;
 
 const OWED: &str = "owed readings";
@@ -43,7 +43,7 @@ pub(super) fn first_missing(model: &Model<'_>) -> Option<Violation> {
                     => "the reading may be deleted or expired",
                 !period.contains(&(earliest_ms - clocks.spread_ms()).max(0)) => "its gap may precede the period",
                 rows.any(|(key, _)| is_hidden(model, *key, export)) => "a fault hides the row",
-            ) && !is_in_gap(model, &clocks, it, export)
+            ) && !is_in_gap(model, &clocks, it.reading, (!it.is_imported).then_some(it.confirmed), export)
             {
                 let verb = if it.is_imported { "imported" } else { "acknowledged" };
                 let what = format!(
@@ -58,17 +58,19 @@ pub(super) fn first_missing(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// Whether a gap overlaps the time from the arrival to the acknowledgement. A gap is in its holder's clock.
-fn is_in_gap(
+/// Whether a gap overlaps the time from the arrival of `reading` to the record `confirmed`, which an imported reading
+/// lacks. A gap is in its holder's clock.
+pub(super) fn is_in_gap(
     model: &Model<'_>,
     clocks: &WallClocks,
-    owed: &OwedReading<'_>,
+    reading: Reading<'_>,
+    confirmed: Option<RecordIndex>,
     export: FinishedExport<'_, '_>,
 ) -> bool {
-    let from_ms = owed.reading.earliest_ms - clocks.error_ms();
-    let mut to_ms = owed.reading.latest_ms + clocks.error_ms();
-    if !owed.is_imported {
-        to_ms = to_ms.max(clocks.latest_ms(model.at(owed.confirmed)));
+    let from_ms = reading.earliest_ms - clocks.error_ms();
+    let mut to_ms = reading.latest_ms + clocks.error_ms();
+    if let Some(confirmed) = confirmed {
+        to_ms = to_ms.max(clocks.latest_ms(model.at(confirmed)));
     }
     export.output.gaps.iter().any(|gap| gap.from_ms <= to_ms && from_ms <= gap.to_ms)
 }

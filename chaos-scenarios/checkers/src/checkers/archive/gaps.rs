@@ -2,8 +2,9 @@
 
 use super::claims;
 use super::clocks::WallClocks;
+use super::completeness::is_in_gap;
 use super::conditions::{LOST_LOG, final_exports, founders, is_hidden, may_lose_log};
-use super::owed::{Reading, owed_from};
+use super::owed::{Reading, has_filter, owed_from};
 use super::removal::may_be_removed;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
@@ -172,11 +173,15 @@ fn disagreement<'a>(
                 else {
                     continue;
                 };
+                let is_loss_allowed = || {
+                    is_in_gap(model, clocks, reading, (row.id >= 0).then_some(known), *lacking)
+                        || message.is_some_and(|it| !has_filter(model, it, known))
+                };
                 if is_judged!(model, "rows of final exports",
                     is_missing && may_be_removed(model, clocks, reading, (0, lacking.answered))
                         => "the reading may be deleted or expired",
                     is_missing && is_hidden(model, key, *lacking) => "a fault hides the row",
-                    is_missing && has_returned_into_gap(model, row, *lacking) => "all copies had lost the reading",
+                    is_missing && was_lost_by_all(model, row) && is_loss_allowed() => "all copies had lost the reading",
                     is_missing && may_be_in_one_copy(model, row, known, begun)
                         => "its import is unfinished, or its filter was being removed",
                 ) && is_missing
@@ -196,23 +201,18 @@ fn disagreement<'a>(
     None
 }
 
-/// Whether `export` reports a gap for a `row` that no store had for a time. A copy cannot know that another one has
-/// regained it, before their periodic comparison.
-fn has_returned_into_gap<'a>(
-    model: &Model<'a>,
-    row: &'a ArchivedReading,
-    export: FinishedExport<'_, '_>,
-) -> bool {
+/// Whether no store had `row` for a time. A copy cannot know that another one has regained it, before their periodic
+/// comparison.
+fn was_lost_by_all<'a>(model: &Model<'a>, row: &'a ArchivedReading) -> bool {
     let mut holders = BTreeSet::new();
     let mut changes = model.archive.rows.get(&key_of(row)).into_iter().flatten();
-    export.output.gaps.iter().any(|gap| (gap.from_ms..=gap.to_ms).contains(&row.arrived_ms))
-        && changes.any(|(_, node, change)| match change {
-            RowChange::Recorded | RowChange::Inserted | RowChange::Returned => {
-                holders.insert(*node);
-                false
-            }
-            _ => holders.remove(node) && holders.is_empty(),
-        })
+    changes.any(|(_, node, change)| match change {
+        RowChange::Recorded | RowChange::Inserted | RowChange::Returned => {
+            holders.insert(*node);
+            false
+        }
+        _ => holders.remove(node) && holders.is_empty(),
+    })
 }
 
 /// Whether only a periodic comparison, which skips recent hours, would spread `row`. It exists at the record `known`,

@@ -68,7 +68,8 @@ pub(super) const DELETIONS_ARE_EXACT: Checker = Checker {
 ///   `missed_import` gap, if a node with a fault has run an import.
 /// - Final exports may differ in readings that a deletion or the retention may remove, that a fault hides, that
 ///   belong to an unfinished import, or that a removed filter has recorded although it was not in effect.
-/// - They may also differ within a reported gap, in a reading that all copies had lost before one regained it.
+/// - They may also differ in a reading that all copies had lost before one regained it, if a reported gap covers it
+///   as in checker 101, or its filter was not in effect.
 pub(super) const GAPS_ARE_NECESSARY: Checker = Checker {
     number: 103,
     name: "GapsAreNecessary",

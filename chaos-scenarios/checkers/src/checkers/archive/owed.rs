@@ -77,21 +77,11 @@ pub(super) fn all<'m>(model: &'m Model<'_>, clocks: &WallClocks) -> Vec<OwedRead
 
 /// The record from which the archive owes `message`.
 pub(super) fn owed_from(model: &Model<'_>, message: &Publication<'_>) -> Option<RecordIndex> {
-    let (sent, acknowledged, commands) =
-        (message.first().index, message.acknowledged?, &model.archive.commands);
-    let topic = message.topic.as_str();
-    let is_recorded = commands.iter().any(|added| {
-        let ArchiveCommand::AddFilter { filter, .. } = added.command else { return false };
-        added.has_succeeded_before(sent)
-            && covers(filter, topic)
-            && !commands
-                .iter()
-                .any(|it| it.removes(filter) && it.may_act_between(added.submitted, acknowledged))
-    });
+    let (acknowledged, topic) = (message.acknowledged?, message.topic.as_str());
     // MQTT 3.1.1 also acknowledges a publish that the broker discards. `NoSilentDrop` verifies the reasons.
     let mut conns = message.sent.iter().map(|sending| &model.conns[&sending.conn]);
     let mut drops = model.drops.get(&(None, message.tag)).into_iter().flatten();
-    let is_owed = is_recorded
+    let is_owed = has_filter(model, message, acknowledged)
         && conns.all(|conn| {
             model.scenario.site_of(conn.node) == 0
                 && model.allowed(conn, Action::Publish, topic) == Some(true)
@@ -101,6 +91,17 @@ pub(super) fn owed_from(model: &Model<'_>, message: &Publication<'_>) -> Option<
             reason => matches!(reason, DropReason::NotAuthorized | DropReason::DiskFull),
         });
     is_owed.then_some(acknowledged)
+}
+
+/// Whether a filter for `message` was in effect from its first PUBLISH to the record `until`.
+pub(super) fn has_filter(model: &Model<'_>, message: &Publication<'_>, until: RecordIndex) -> bool {
+    let commands = &model.archive.commands;
+    commands.iter().any(|added| {
+        let ArchiveCommand::AddFilter { filter, .. } = added.command else { return false };
+        added.has_succeeded_before(message.first().index)
+            && covers(filter, message.topic.as_str())
+            && !commands.iter().any(|it| it.removes(filter) && it.may_act_between(added.submitted, until))
+    })
 }
 
 /// The content of the backup, if `command` is a restore and no unfinished backup can have changed it.

@@ -190,6 +190,24 @@ fn final_exports_agree() {
 }
 
 #[test]
+fn an_owed_reading_that_returns_to_one_copy_needs_a_gap_in_the_other_exports() {
+    for (was_lost, has_gap) in [(true, true), (true, false), (false, true)] {
+        let mut run = ArchiveRun::new(None);
+        let gaps = [run.gap(0)];
+        run.builder.fault(FaultKind::ArchiveStore { node: NODE, fault: StoreFault::OlderCopy }, 0);
+        if was_lost {
+            run.stores(RowChange::Lost);
+            run.stores(RowChange::Returned);
+        }
+        run.reports(None, &gaps);
+        run.builder.push(EventKind::Healed);
+        run.exports(1, &gaps);
+        run.exports(0, &gaps[..usize::from(has_gap)]);
+        assert_eq!(run.builder.violates(GAPS_ARE_NECESSARY), !(was_lost && has_gap));
+    }
+}
+
+#[test]
 fn at_the_end_the_copy_is_complete_and_has_answered() {
     for (problem, has_export) in [(None, true), (None, false), (Some("repairing"), true)] {
         let mut run = ArchiveRun::new(None);
