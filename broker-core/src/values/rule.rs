@@ -103,7 +103,10 @@ impl ValueRule {
         let except = self.except.iter().map(|text| parse_filter("except", text));
         let except = except.collect::<Result<Vec<_>, _>>()?;
         let has_limit = self.above.is_some() || self.below.is_some();
-        let is_unit = |unit: &str| matches!(NumericText::parse(&format!("1 {unit}")), Some(NumericText::WithUnit(_, it)) if it == unit);
+        let is_unit = |unit: &str| {
+            let sample = format!("1 {unit}");
+            matches!(NumericText::parse(&sample), Some(NumericText::WithUnit(_, it)) if it == unit)
+        };
         let is_state = |state: &str| match SampleValue::of_text(state) {
             SampleValue::State(word) => *word == *state,
             SampleValue::Number(_, unit) => unit.is_empty() && state.parse::<f64>().is_ok(),

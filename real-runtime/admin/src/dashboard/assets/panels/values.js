@@ -75,16 +75,16 @@ export function setValueRule(rule, exists = false) {
   const { amount, unit } = splitPause(rule.for_s ?? DEFAULT_DURATION_S);
   const exclusions = textArea("except", "Except", { rows: 2, hint: "One filter on each line, such as lab/+/status." });
   exclusions.querySelector("textarea")?.append(rule.except?.join("\n") ?? "");
-  /** @type {(text: string) => string | null} */
-  const hint = text => (exists ? null : text);
+  /** @type {(hint: string) => object} the attributes of a field that identifies the rule */
+  const naming = hint => (exists ? { readonly: true } : { hint });
   // A numeric keyboard may lack the minus sign.
   const limits = [textField("above", "Above", { value: rule.above }), textField("below", "Below", { value: rule.below })];
   openForm({
     title: exists ? "Change the value rule" : "Add a value rule",
     text: "An alert names each matching topic whose value is out of range or unreadable for this long.",
     fields: [
-      textField("filter", "Topic filter", { required: true, readonly: exists, value: rule.filter, hint: hint("For example lab/+/freezer.") }),
-      textField("field", "Field", { readonly: exists, value: rule.field, hint: hint("For example celsius. Leave it empty for the whole payload.") }),
+      textField("filter", "Topic filter", { required: true, value: rule.filter, ...naming("For example lab/+/freezer.") }),
+      textField("field", "Field", { value: rule.field, ...naming("Such as celsius, or empty for the whole payload.") }),
       fieldRow(...limits, textField("limit_unit", "Unit of the limits", { value: rule.unit, placeholder: "optional" })),
       textField("is", "Or in the state", { value: rule.is, placeholder: "such as OPEN" }),
       fieldRow(
@@ -96,7 +96,8 @@ export function setValueRule(rule, exists = false) {
     submit: "Save rule",
     preview: async values => {
       const body = ruleOf(values);
-      const [preview, silence] = await Promise.all([send("POST", "value-rules/preview", { body }), fetchJson("silence/rules")]);
+      const preview = await send("POST", "value-rules/preview", { body });
+      const silence = await fetchJson("silence/rules");
       const isWatched = silence.items.some(({ filter }) => filter === body.filter);
       return describePreview(preview, isWatched);
     },
@@ -113,7 +114,8 @@ export function setValueRule(rule, exists = false) {
  */
 function ruleOf({ filter, field, above, below, limit_unit, is, amount, unit, except }) {
   const [upper, lower] = [above, below].map(text => (text.trim() ? Number(text.replace("−", "-")) : null));
-  if (![upper, lower].every(limit => Number.isFinite(limit ?? 0))) throw new InputError("a limit must be a number, such as -70.5");
+  if (![upper, lower].every(limit => Number.isFinite(limit ?? 0)))
+    throw new InputError("a limit must be a number, such as -70.5");
   if ((upper === null && lower === null) === !is.trim()) throw new InputError("give either a limit or a state");
   const rule = { filter, field, above: upper, below: lower, unit: limit_unit.trim(), is: is.trim() || null };
   return { ...rule, for_s: Number(amount) * Number(unit), except: except.split(/\r?\n/).filter(line => line.trim()) };
@@ -125,7 +127,8 @@ function ruleOf({ filter, field, above, below, limit_unit, is, amount, unit, exc
  */
 function describePreview({ total, checked, out_of_range, unreadable, topics, warnings }, hasSilenceRule) {
   const among = checked < total ? ` among the first ${count(checked)}` : "";
-  const summary = `${plural(total, "matching topic")}: ${count(out_of_range)} out of range and ${count(unreadable)} unreadable${among}.`;
+  const bad = `${count(out_of_range)} out of range and ${count(unreadable)} unreadable`;
+  const summary = `${plural(total, "matching topic")}: ${bad}${among}.`;
   const silence = hasSilenceRule ? [] : ["a sensor that stops publishing raises an alert only with a silence rule"];
   return [
     ...(total ? [make("p", summary), table("Current values", PREVIEW_COLUMNS, topics)] : []),

@@ -164,7 +164,8 @@ fn check_archived(rule: &ActiveRule, policy: Option<ArchivePolicy>) -> Result<()
         return Ok(());
     }
     let why = format!(
-        "values are checked in the archive, and none of its filters covers these topics; first run `quorate archive add {}`",
+        "values are checked in the archive, and none of its filters covers these topics; first run \
+         `quorate archive add {}`",
         shell_word(&rule.rule.filter)
     );
     Err(ApiError::new(StatusCode::CONFLICT, why))
