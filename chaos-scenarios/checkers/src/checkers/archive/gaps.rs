@@ -13,7 +13,7 @@ use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use broker_core::internal::archive::{ArchiveGap, GapReason};
+use broker_core::internal::archive::{ArchiveGap, ArchivePolicy, GapReason};
 use broker_core::time::Instant;
 use sim::history::{ArchiveCopyStatus, ArchivedReading, HEALTH_SAMPLE_PERIOD, RowChange};
 use sim::scenario::{ArchiveCommand, FaultKind};
@@ -112,15 +112,19 @@ fn uncaused_gap(
 /// Whether `gap` lies at the start of a filter, which does not wait for the holders of another version.
 fn precedes_old_holder(model: &Model<'_>, clocks: &WallClocks, gap: &ArchiveGap) -> bool {
     let upgraded_at = model.supported_from(FeatureLevel::NEWEST);
-    model.archive.commands.iter().filter(|it| matches!(it.command, ArchiveCommand::AddFilter { .. })).any(
-        |it| {
-            let (from, until) = (model.at(it.submitted), model.at(it.submitted) + HEALTH_SAMPLE_PERIOD);
-            let start = clocks.on_any_clock(from, until);
-            upgraded_at.is_none_or(|at| at > from)
-                && start.contains(&gap.from_ms)
-                && start.contains(&gap.to_ms)
-        },
-    )
+    model.archive.commands.iter().any(|added| {
+        let ArchiveCommand::AddFilter { filter, .. } = added.command else { return false };
+        // A filter starts when the policy says so, which can be long after its command was submitted.
+        let policies = &model.archive.policies;
+        let has_started = |policy: &ArchivePolicy| {
+            policy.filters.iter().any(|it| it.filter == *filter && it.since_ms.is_some())
+        };
+        let change = policies.windows(2).find(|it| it[1].0 > added.submitted && has_started(&it[1].1));
+        let started = change.filter(|it| !has_started(&it[0].1)).map_or(added.submitted, |it| it[1].0);
+        let from = model.at(added.submitted);
+        let start = clocks.on_any_clock(from, model.at(started) + HEALTH_SAMPLE_PERIOD);
+        upgraded_at.is_none_or(|at| at > from) && start.contains(&gap.from_ms) && start.contains(&gap.to_ms)
+    })
 }
 
 fn has_always_worked(model: &Model<'_>, node: NodeId) -> bool {
