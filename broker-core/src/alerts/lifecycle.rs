@@ -107,7 +107,7 @@ impl Lifecycle {
                 // The resolution may be on its way, and would cause a repetition.
                 None if self.firing[0].contains(key) => {}
                 None if clock.now >= since + tracked.condition.delay => {
-                    _ = table.fire(key, details(table), channels)
+                    table.fire(key, details(table), channels);
                 }
                 Some(record) if tracked.needs_reminder(clock, record) => {
                     let rank = |member| record.rank(member);

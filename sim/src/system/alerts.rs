@@ -195,7 +195,7 @@ impl BrokerSystem<'_> {
         let sent = self.alerts.frames.remove(&u64::from_le_bytes(number));
         match (sent.expect("a link delivers a frame once"), &mut self.alerts.nodes[node.0].process) {
             ((sent_at, None), Some(_)) if now <= sent_at + ALERT_SECOND => {
-                _ = self.alerts.probed_at.insert((from, own), now)
+                self.alerts.probed_at.insert((from, own), now);
             }
             ((_, Some(message)), Some(process)) => {
                 process.alerter.on_message(now, from, message);

@@ -127,7 +127,7 @@ impl AlertDriver {
             AlertOutput::Notify { channel, notification } if channel == HISTORY_CHANNEL => {
                 self.record(notification);
                 self.with_alerter(|alerter, now| {
-                    alerter.on_attempted(now, &channel, AttemptResult::Accepted)
+                    alerter.on_attempted(now, &channel, AttemptResult::Accepted);
                 });
             }
             AlertOutput::Notify { channel, notification } => {
@@ -145,7 +145,7 @@ impl AlertDriver {
         let save = self.files.borrow().save(table, self.node.borrow_mut().alert_history());
         spawn_local(async move {
             let result = save.await;
-            let has_succeeded = driver.files.borrow_mut().on_saved(result);
+            let has_succeeded = driver.files.borrow_mut().on_saved(&result);
             driver.handle(|alerter, _| alerter.on_saved(has_succeeded));
         });
     }

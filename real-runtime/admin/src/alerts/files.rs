@@ -107,8 +107,8 @@ impl AlertFiles {
     }
 
     /// Takes the result of [`AlertFiles::save`], and returns whether it has succeeded.
-    pub(super) fn on_saved(&mut self, result: io::Result<u64>) -> bool {
-        match &result {
+    pub(super) fn on_saved(&mut self, result: &io::Result<u64>) -> bool {
+        match result {
             Ok(sequence) => self.saved_sequence = *sequence,
             Err(_) if self.is_failing => {}
             Err(error) => warn_not_saved(error),

@@ -42,7 +42,7 @@ impl AlertLog {
                     log.changes.entry(fact).or_default().push((record.at, index));
                 }
                 AlertEvent::Notified(notification) => {
-                    log.arrivals.push(Arrival { index, at: record.at, notification })
+                    log.arrivals.push(Arrival { index, at: record.at, notification });
                 }
                 AlertEvent::TableLost(node) => log.lost_tables.push((record.at, node)),
             }
