@@ -27,8 +27,8 @@ const RETRY_DELAYS_S: [u32; 5] = [1, 2, 4, 8, 15];
 const RETRY_AFTER_MAX_S: u32 = 1_800;
 /// Once a channel has failed for this many seconds, the next member tries it too.
 const FAILOVER_S: u32 = 10;
-/// The first and the longest pause of a refused notification, in seconds. Each refusal doubles the pause.
-const REFUSAL_DELAYS_S: [u32; 2] = [60, 86_400];
+/// The seconds after a refusal in which a channel gets no notification that it has refused, unless it accepts another.
+const REFUSAL_PAUSE_S: u32 = 30;
 /// The seconds between two repetitions at a channel that expires alerts.
 const REFRESH_INTERVAL_S: u32 = 60;
 
@@ -70,6 +70,8 @@ struct ChannelState {
     refreshed_at: Instant,
     /// The earliest time of the next attempt.
     ready_at: Instant,
+    /// The same for a notification that the channel has refused.
+    refused_ready_at: Instant,
     /// The number of consecutive failures, and the start of the first one's attempt.
     failures: Option<(usize, Instant)>,
     is_failing: bool,
@@ -79,7 +81,7 @@ struct ChannelState {
 struct ClaimedNotification {
     version: AlertVersion,
     due: Instant,
-    refusals: u32,
+    is_refused: bool,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,7 @@ impl Sender {
                     expiring: BTreeSet::new(),
                     refreshed_at: Instant::ZERO,
                     ready_at: Instant::ZERO,
+                    refused_ready_at: Instant::ZERO,
                     failures: None,
                     is_failing: false,
                 });
@@ -197,7 +200,10 @@ impl Sender {
                     && (members.has_committed(number) || !members.has_majority())
                     && yielding.all(is_yielded)
             };
-            let due = state.claimed.iter().filter(|(key, it)| it.due <= clock.now && is_ready(key));
+            let is_due = |it: &ClaimedNotification| {
+                it.due <= clock.now && (!it.is_refused || state.refused_ready_at <= clock.now)
+            };
+            let due = state.claimed.iter().filter(|(key, it)| is_due(it) && is_ready(key));
             if let Some((key, _)) =
                 due.min_by_key(|(key, it)| (it.due, table.records[*key].details.changed_ms))
             {
@@ -271,7 +277,7 @@ impl ChannelState {
             }
             let may_send = record.is_firing() || is_still_resolved(key, record, members, lifecycle);
             if may_send && record.rank(members.own) <= self.last_sender(record, members) {
-                let new = ClaimedNotification { version: record.version, due: clock.now, refusals: 0 };
+                let new = ClaimedNotification { version: record.version, due: clock.now, is_refused: false };
                 let claimed = former.remove(key).filter(|it| it.version == record.version).unwrap_or(new);
                 self.claimed.insert(key.clone(), claimed);
                 self.expiring.extend(is_expiring.then(|| key.clone()));
@@ -296,6 +302,7 @@ impl ChannelState {
         match result {
             AttemptResult::Accepted => {
                 self.expiring.remove(key);
+                self.refused_ready_at = clock.now;
                 self.failures = None;
                 self.is_failing = false;
             }
@@ -310,10 +317,10 @@ impl ChannelState {
                 claimed.into_iter().for_each(|claimed| claimed.due = self.ready_at);
             }
             AttemptResult::Refused => {
+                self.refused_ready_at = clock.after(REFUSAL_PAUSE_S);
                 if let Some(claimed) = claimed {
-                    let [first_s, longest_s] = REFUSAL_DELAYS_S;
-                    claimed.due = clock.after((first_s << claimed.refusals.min(16)).min(longest_s));
-                    claimed.refusals += 1;
+                    claimed.due = clock.after(1);
+                    claimed.is_refused = true;
                 }
             }
         }

@@ -164,7 +164,7 @@ fn a_refused_or_failing_notification_delays_no_other_and_is_never_dropped() {
         let matching = attempts.iter().filter(|it| it.contains(&format!(" {channel} {about} ")));
         Vec::from_iter(matching.filter_map(|it| it.split(' ').next())).join(" ")
     };
-    assert_eq!([times("gone", "a"), times("gone", "b")], ["5 65 185", "5"]);
+    assert_eq!([times("gone", "a"), times("gone", "b")], ["5 6 36 66 96 126 156 186", "5"]);
     assert_eq!([times("here", "a"), times("here", "b")], ["5 6 7", "6"]);
 }
 

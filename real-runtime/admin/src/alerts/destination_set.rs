@@ -100,7 +100,7 @@ impl DestinationSet {
                 Err(SendError::Permanent(cause)) => {
                     tracing::error!(
                         name: "alert_not_posted", target: "alerts",
-                        alert, "`{name}` has refused an alert notification: {cause}; retrying at growing intervals"
+                        alert, "`{name}` has refused an alert notification: {cause}; retrying"
                     );
                     AttemptResult::Refused
                 }
