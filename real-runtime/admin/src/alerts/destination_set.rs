@@ -2,7 +2,9 @@
 
 use super::destination::Destination;
 use super::notification::{AlertSender, SendError};
-use broker_core::internal::alerts::{AttemptResult, Channel, Notification};
+use super::rules::quoted;
+use broker_core::internal::alerts::{AlertScope, AttemptResult, Channel, Condition, Notification};
+use broker_core::time::Instant;
 use quorate_common::admin_types::to_json;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::escape::plain;
@@ -11,12 +13,21 @@ use quorate_node::observability::alert_source::to_alert;
 use quorate_node::util::tasks::spawn_blocking;
 use sha2::{Digest as _, Sha256};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A failure counts for longer than the pause before the next attempt.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(60);
+/// A restart of a mail server or a web service is shorter.
+const FAILURE_ALERT_DELAY: Duration = Duration::from_secs(120);
 
 pub(super) struct DestinationSet {
     origin: AlertSender,
     entries: RefCell<Vec<DestinationEntry>>,
     /// The number of destinations that have been opened.
     opened: Cell<u64>,
+    /// The time of the last attempt at each channel, if that has failed.
+    failed_at: RefCell<BTreeMap<String, Instant>>,
 }
 
 #[derive(Clone)]
@@ -31,7 +42,12 @@ struct DestinationEntry {
 
 impl DestinationSet {
     pub(super) fn new(origin: AlertSender) -> Self {
-        DestinationSet { origin, entries: RefCell::default(), opened: Cell::new(0) }
+        DestinationSet {
+            origin,
+            entries: RefCell::default(),
+            opened: Cell::new(0),
+            failed_at: RefCell::default(),
+        }
     }
 
     /// Replaces the destinations, and returns the channels of the usable ones. Each call retries the others.
@@ -106,6 +122,37 @@ impl DestinationSet {
                 }
             }
         }
+    }
+
+    pub(super) fn on_attempted(&self, channel: &str, result: AttemptResult, now: Instant) {
+        match result {
+            AttemptResult::Accepted => self.failed_at.borrow_mut().remove(channel),
+            AttemptResult::Failed(_) | AttemptResult::Refused => {
+                self.failed_at.borrow_mut().insert(channel.to_owned(), now)
+            }
+        };
+    }
+
+    /// A condition for each destination that is unusable or keeps failing, so that the others report it.
+    pub(super) fn conditions(&self, now: Instant) -> Vec<Condition> {
+        let (entries, mut failed_at) = (self.entries.borrow(), self.failed_at.borrow_mut());
+        failed_at.retain(|_, at| now < *at + FAILURE_LIFETIME);
+        let failing = entries.iter().filter(|entry| {
+            entry.destination.is_none()
+                || entry.channels.iter().any(|(channel, _)| failed_at.contains_key(&channel.id))
+        });
+        let describe = |entry: &DestinationEntry| {
+            let about = format!("destination {}", quoted(&entry.name));
+            let text = format!(
+                "the {about} does not get all alerts; `quorate alerts destinations test` shows the cause"
+            );
+            Condition {
+                delay: FAILURE_ALERT_DELAY,
+                scope: AlertScope::Cluster,
+                ..Condition::new("destination_failing", about, text)
+            }
+        };
+        failing.map(describe).collect()
     }
 
     /// Sets up a destination on the blocking pool, because that may load files and root certificates.

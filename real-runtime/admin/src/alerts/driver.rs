@@ -95,7 +95,8 @@ impl AlertDriver {
             let mut alerter = node.alerter().take().expect("the alerts have started");
             alerter.set_channels(channels);
             migrated.drain(..).for_each(|(alert, is_delivered)| alerter.import(&alert, is_delivered));
-            let observation = watch.observe(&mut *node, &alerter);
+            let mut observation = watch.observe(&mut *node, &alerter);
+            observation.conditions.extend(self.destinations.conditions(node.now()));
             *node.alerter() = Some(alerter);
             drop(node);
             self.handle(|alerter, now| alerter.observe(now, clock::wall().as_millis(), observation));
@@ -134,7 +135,10 @@ impl AlertDriver {
                 let (driver, attempt) = (self.clone(), self.destinations.attempt(&channel, notification));
                 spawn_local(async move {
                     let result = attempt.await;
-                    driver.handle(|alerter, now| alerter.on_attempted(now, &channel, result));
+                    driver.handle(|alerter, now| {
+                        driver.destinations.on_attempted(&channel, result, now);
+                        alerter.on_attempted(now, &channel, result);
+                    });
                 });
             }
         }
