@@ -120,6 +120,10 @@ impl<R: TableValue> BoundedTable<R> {
         self.slots[slot as usize].as_mut().expect("the slot is occupied")
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.index.len()
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&R> {
         Some(&self.at(*self.index.get(name)?)?.record)
     }

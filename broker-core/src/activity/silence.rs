@@ -114,6 +114,11 @@ impl SilenceDetector {
         }
     }
 
+    /// The number of known topics and filters.
+    pub fn entry_count(&self) -> usize {
+        self.table.len()
+    }
+
     /// Each rule, with the number of topics that it watches.
     pub fn rules(&self) -> impl Iterator<Item = (&SilenceRule, usize)> {
         self.rules.iter().enumerate().map(|(index, rule)| {

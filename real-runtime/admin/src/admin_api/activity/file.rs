@@ -18,6 +18,8 @@ use tokio::time::{sleep, timeout};
 const NAME: &str = "activity";
 /// The pause between two saves, and the further pause for each megabyte, which bounds the write rate.
 const INTERVAL: Duration = Duration::from_secs(60);
+/// The time after which a newly watched topic ends the first of those pauses.
+const NEW_TOPIC_DELAY: Duration = Duration::from_secs(2);
 /// The time for which a shutdown or a command waits for a stalled disk.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The free space that a save must leave for messages.
@@ -47,9 +49,18 @@ impl ActivityFile {
         let file = Rc::new(ActivityFile { node: node.clone(), data: data.to_owned(), saved });
         let periodic = file.clone();
         spawn_local(async move {
-            let mut bytes = 0;
+            let watched = || records(&periodic.node).silence.entry_count();
+            let (mut bytes, mut saved_topics) = (0, watched());
             loop {
-                sleep(INTERVAL.mul_f64(1.0 + bytes as f64 / 1e6)).await;
+                sleep(INTERVAL.mul_f64(bytes as f64 / 1e6)).await;
+                // Save a newly watched topic early. After a crash of all members, it could never be found silent.
+                for _ in 0..INTERVAL.as_secs() / NEW_TOPIC_DELAY.as_secs() {
+                    sleep(NEW_TOPIC_DELAY).await;
+                    if watched() != saved_topics {
+                        break;
+                    }
+                }
+                saved_topics = watched();
                 bytes = periodic.save().await.inspect_err(warn_not_saved).unwrap_or(bytes);
             }
         });
