@@ -140,6 +140,43 @@ impl Reporter<'_> {
     }
 }
 
+/// Explains the end of an alert whose excursion has vanished without a good value.
+#[derive(Default)]
+pub(super) struct UncheckedExcursions(BTreeMap<(&'static str, String), ValueFinding>);
+
+impl UncheckedExcursions {
+    pub(super) fn observe(
+        &mut self,
+        report: &ValueReport,
+        is_firing: FiringTest<'_>,
+        observation: &mut Observation,
+    ) {
+        let key = |it: &ValueFinding| (it.alert.name(), it.rule.rule.subject(&it.topic));
+        let mut vanished = std::mem::take(&mut self.0);
+        self.0.extend(report.current.iter().map(|it| (key(it), it.clone())));
+        vanished.retain(|key, _| is_firing(key.0, &key.1) && !self.0.contains_key(key));
+        for past in &report.past {
+            if vanished.get(&key(past)).is_some_and(|it| it.excursion.since_ms <= past.excursion.since_ms) {
+                vanished.remove(&key(past));
+            }
+        }
+        for ((alert, about), finding) in vanished.iter().filter(|_| !report.is_undecided) {
+            let text = format!(
+                "this limit no longer applies to the last value of {}, which may still be bad: the rule was changed or \
+                 removed, or the readings were deleted or replaced",
+                quoted(&finding.topic)
+            );
+            let Excursion { since_ms, raised_at, last_at: ended_at, .. } = finding.excursion;
+            let condition = Condition {
+                since_ms: Some(since_ms.max(0) as u64),
+                ..Condition::new(alert, about.clone(), text)
+            };
+            observation.past.push(PastCondition { condition, raised_at, ended_at });
+        }
+        self.0.append(&mut vanished);
+    }
+}
+
 /// The address of this node's dashboard that other machines most likely reach, among its `urls`.
 pub(super) fn public_dashboard(urls: &[String], host_name: Option<&str>) -> Option<String> {
     let address = |url: &str| url.split('/').nth(2)?.parse::<SocketAddr>().ok();

@@ -4,7 +4,7 @@ use super::host::{self, BackupWatch, BridgeCertificateWatch, HostObservations};
 use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence::{self, RetainedScan};
 use super::value_quota::AlertQuota;
-use super::values::{self, Reporter, public_dashboard};
+use super::values::{self, Reporter, UncheckedExcursions, public_dashboard};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::alerts::{Alerter, Observation};
@@ -36,6 +36,7 @@ pub(super) struct RuleWatch {
     bridge_certificates: BridgeCertificateWatch,
     retained_scan: RetainedScan,
     value_quota: AlertQuota,
+    unchecked: UncheckedExcursions,
     host_name: Option<String>,
     failed_logins: SlidingWindowCounter,
     quota_refusals: SlidingWindowCounter,
@@ -63,6 +64,7 @@ impl RuleWatch {
             bridge_certificates: BridgeCertificateWatch::default(),
             retained_scan: RetainedScan::default(),
             value_quota: AlertQuota::default(),
+            unchecked: UncheckedExcursions::default(),
             host_name: host_name().ok(),
             failed_logins: SlidingWindowCounter::new(),
             quota_refusals: SlidingWindowCounter::new(),
@@ -108,6 +110,7 @@ impl RuleWatch {
             now_ms: clock::wall().as_millis() as i64,
         };
         values::observe(&report, &mut self.value_quota, &reporter, &is_firing, observation);
+        self.unchecked.observe(&report, &is_firing, observation);
     }
 
     fn rule_input(&mut self, node: &mut dyn AlertMetricsSource) -> RuleInput {
