@@ -354,9 +354,10 @@ fn leaderless_groups(health: &Health) -> Option<String> {
             "the meta group has no leader, so the membership cannot change; start the nodes that are down";
         return health.meta().is_some_and(GroupHealth::is_leaderless).then(|| text.to_owned());
     }
+    let own = health.node;
     Some(match health.shards_without_quorum() == leaderless {
         true => format!(
-            "{leaderless} of {all} shards have no quorum, so their clients cannot publish or subscribe; start the nodes that are down"
+            "{leaderless} of {all} shards have no quorum, so their clients cannot publish or subscribe at node {own}; start the nodes that are down, or repair that node's network"
         ),
         false => format!(
             "{leaderless} of {all} shards have no leader, so their clients cannot publish or subscribe; `quorate members` shows which nodes and links are missing"
@@ -384,7 +385,7 @@ pub(super) fn quoted(client: &str) -> String {
             // The levels of a topic filter are readable, but `://` would start a link.
             '/' => !matches!(previous, ':' | '/'),
             '+' | '#' => previous == '/',
-            _ => !character.is_ascii() || character.is_alphanumeric() || " -_.:".contains(character),
+            _ => !character.is_ascii() || character.is_alphanumeric() || " -_.,:".contains(character),
         };
         match is_harmless {
             true => shown.push(character),
