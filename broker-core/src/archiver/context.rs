@@ -39,6 +39,8 @@ pub(super) struct Findings {
     pub(super) differs_from: Option<NodeId>,
     /// The file's epoch and the version of its gaps in the last round of comparisons.
     pub(super) compared: Option<(u32, u64)>,
+    /// The time up to which a query waits for that round.
+    pub(super) awaited_until: Instant,
     /// The latest gap that no copy could fill, and when this node has found that out.
     pub(super) new_gap: Option<(ArchiveGap, Instant)>,
     /// Whether a query has failed, so that the scrub should start now.

@@ -8,9 +8,12 @@ use crate::archive::error::CopyError;
 use crate::archive::gaps::{ArchiveGap, GapReason, MemberGaps};
 use crate::archive::inventory::HourDigests;
 use crate::base::ids::NodeId;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Poll, ready};
+
+/// The pause between two rounds while a query waits for the first one.
+const AWAITED_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Repair {
@@ -42,6 +45,8 @@ struct Round {
     current: Option<(Comparison, bool)>,
     error: Option<(NodeId, CopyError)>,
     differs_from: Option<NodeId>,
+    /// Whether a holder could not be compared, only because the two had not applied the same policy yet.
+    is_premature: bool,
 }
 
 impl Repair {
@@ -60,7 +65,9 @@ impl Repair {
         }
         self.last_round_at = cx.turn.now;
         // A query may be waiting for the first round.
-        cx.turn.needs_pass |= std::mem::replace(&mut cx.findings.compared, self.version) != self.version;
+        if !round.is_premature {
+            cx.turn.needs_pass |= std::mem::replace(&mut cx.findings.compared, self.version) != self.version;
+        }
         cx.findings.repair_error = round.error;
         cx.findings.differs_from = round.differs_from;
         let own = cx.turn.own;
@@ -113,7 +120,10 @@ impl Repair {
             let last_round_at = if is_urgent { Instant::ZERO } else { self.last_round_at };
             *self = Repair { version, last_round_at, ..Repair::default() };
         }
-        let pause = if is_urgent { interval() / 15 } else { interval() };
+        let mut pause = if is_urgent { interval() / 15 } else { interval() };
+        if cx.turn.now < cx.findings.awaited_until && cx.findings.compared != version {
+            pause = pause.min(AWAITED_PAUSE);
+        }
         if self.last_round_at > Instant::ZERO || !is_urgent {
             ready!(cx.turn.poll_until(ArchiveTimer::Repair, self.last_round_at + pause));
         }
@@ -123,7 +133,7 @@ impl Repair {
         let mut members = cx.members();
         members.retain(|it| *it != cx.turn.own && (cx.is_reachable(*it) || policy.holders.contains(&it.0)));
         members.reverse();
-        Poll::Ready(Round { members, current: None, error: None, differs_from: None })
+        Poll::Ready(Round { members, current: None, error: None, differs_from: None, is_premature: false })
     }
 
     fn poll_members(&mut self, cx: &mut ArchiveContext<'_>, round: &mut Round) -> Poll<()> {
@@ -138,7 +148,10 @@ impl Repair {
                         }
                         self.on_compared(cx, comparison, compared, *is_whole);
                     }
-                    Err(error) if is_holder => round.error = Some((member, error)),
+                    Err(error) if is_holder => {
+                        round.is_premature |= matches!(error, CopyError::Deleting | CopyError::UnknownImport);
+                        round.error = Some((member, error));
+                    }
                     Err(_) => {}
                 }
             }

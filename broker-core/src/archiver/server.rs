@@ -194,7 +194,10 @@ impl ServedCall {
                         && cx.findings.compared != Some((file.epoch, file.gap_version))
                 };
                 if self.flush.is_none() && cx.copy.file().is_some_and(is_starting) {
-                    ready!(cx.turn.poll_until(ArchiveTimer::Query, received_at + START_WAIT));
+                    let deadline = received_at + START_WAIT;
+                    cx.turn.needs_pass |= cx.findings.awaited_until < deadline;
+                    cx.findings.awaited_until = cx.findings.awaited_until.max(deadline);
+                    ready!(cx.turn.poll_until(ArchiveTimer::Query, deadline));
                 }
                 let timeout = if *is_brief { BRIEF_BARRIER_TIMEOUT } else { QUERY_BARRIER_TIMEOUT };
                 let flush = || Flush::new(cx, timeout, (OpenFile::is_purging, QUERY_WAIT));
