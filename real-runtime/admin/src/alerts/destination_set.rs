@@ -26,8 +26,8 @@ pub(super) struct DestinationSet {
     entries: RefCell<Vec<DestinationEntry>>,
     /// The number of destinations that have been opened.
     opened: Cell<u64>,
-    /// The time of the last attempt at each channel, if that has failed.
-    failed_at: RefCell<BTreeMap<String, Instant>>,
+    /// For each channel whose last attempt has failed, the first and the last failure in a row.
+    failed_at: RefCell<BTreeMap<String, (Instant, Instant)>>,
 }
 
 #[derive(Clone)]
@@ -125,29 +125,27 @@ impl DestinationSet {
     }
 
     pub(super) fn on_attempted(&self, channel: &str, result: AttemptResult, now: Instant) {
-        match result {
-            AttemptResult::Accepted => self.failed_at.borrow_mut().remove(channel),
-            AttemptResult::Failed(_) | AttemptResult::Refused => {
-                self.failed_at.borrow_mut().insert(channel.to_owned(), now)
-            }
-        };
+        let mut failed_at = self.failed_at.borrow_mut();
+        let first = failed_at.remove(channel).map_or(now, |(first, _)| first);
+        failed_at.extend((result != AttemptResult::Accepted).then(|| (channel.to_owned(), (first, now))));
     }
 
     /// A condition for each destination that is unusable or keeps failing, so that the others report it.
     pub(super) fn conditions(&self, now: Instant) -> Vec<Condition> {
         let (entries, mut failed_at) = (self.entries.borrow(), self.failed_at.borrow_mut());
-        failed_at.retain(|_, at| now < *at + FAILURE_LIFETIME);
-        let failing = entries.iter().filter(|entry| {
-            entry.destination.is_none()
-                || entry.channels.iter().any(|(channel, _)| failed_at.contains_key(&channel.id))
-        });
+        failed_at.retain(|_, (_, last)| now < *last + FAILURE_LIFETIME);
+        let is_failing = |(channel, _): &(Channel, _)| {
+            failed_at.get(&channel.id).is_some_and(|(first, last)| *last >= *first + FAILURE_ALERT_DELAY)
+        };
+        let failing =
+            entries.iter().filter(|it| it.destination.is_none() || it.channels.iter().any(is_failing));
         let describe = |entry: &DestinationEntry| {
             let about = format!("destination {}", quoted(&entry.name));
             let text = format!(
                 "the {about} does not get all alerts; `quorate alerts destinations test` shows the cause"
             );
             Condition {
-                delay: FAILURE_ALERT_DELAY,
+                delay: if entry.destination.is_none() { FAILURE_ALERT_DELAY } else { Duration::ZERO },
                 scope: AlertScope::Cluster,
                 ..Condition::new("destination_failing", about, text)
             }

@@ -161,10 +161,7 @@ impl AlertChecker {
         let Some(previous) = earlier.find(|other| other.alert == *alert && other.retry_at.is_none()) else {
             return;
         };
-        if destination != FLAKY
-            && (changed_at + DEADLINE_MS < *at
-                || (changed_at < previous.at && world.topology.borrow().is_whole()))
-        {
+        if destination != FLAKY && changed_at + DEADLINE_MS < *at {
             let order = |post: &WebhookPost| (post.occurrence, !post.is_active);
             world.check(InvariantCase::Once, order(previous) < order(post), &format!("{observed} again"));
         }

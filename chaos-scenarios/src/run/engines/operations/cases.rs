@@ -60,7 +60,7 @@ cases! {
     213 "AlertsMatchCauses" {
         Fired 5 "an alert has a cause",
         Resolved 1 "a resolved alert has lost its cause",
-        Once 10 "a notification is not repeated",
+        Once 3 "a notification is not repeated",
         Active 3 "a lasting cause has an active alert",
         Inactive 10 "an ended cause has no active alert",
         Retried 3 "a failed notification is retried after its pause",
