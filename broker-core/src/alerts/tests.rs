@@ -50,7 +50,7 @@ impl Cluster {
             self.second += 1;
             let now = Instant::ZERO + SECOND * self.second as u32;
             for (member, observation) in
-                self.members.iter_mut().zip(&self.observations).filter(|_| self.second % 5 == 0)
+                self.members.iter_mut().zip(&self.observations).filter(|_| self.second.is_multiple_of(5))
             {
                 member.observe(now, 1_000 * self.second, observation.clone());
             }
@@ -64,7 +64,7 @@ impl Cluster {
         for output in outputs.iter().cloned() {
             match output {
                 AlertOutput::Send(to, message) => {
-                    self.members[to.0 as usize - 1].on_message(now, node, message)
+                    self.members[to.0 as usize - 1].on_message(now, node, message);
                 }
                 AlertOutput::Save(_) if self.has_hung_disks => {}
                 AlertOutput::Save(table) => {

@@ -9,11 +9,11 @@ use super::local_copy::{Backoff, LocalCopy, PendingJob};
 use super::oneshot::{self, Receiver, Sender};
 use super::queue_rules;
 use super::turn::{ArchiveTurn, interval};
-use super::value_watch::ValueWatch;
 use crate::api::Output;
 use crate::archive::api::ArchiveTimer;
 use crate::archive::error::CopyError;
 use crate::archive::policy::{ArchiveFilter, ArchivePolicy};
+use crate::archive::row::Row;
 use crate::base::ids::{ConnId, PacketId, SessionId, ShardId, archive_session_name};
 use crate::base::time::Instant;
 use crate::event::Event;
@@ -83,19 +83,19 @@ impl Feed {
         };
     }
 
-    /// Records for as long as this node is a holder of `policy`.
+    /// Records for as long as this node is a holder of `policy`. `on_rows` sees the rows of each commit.
     pub(super) fn advance(
         &mut self,
         turn: &mut ArchiveTurn,
         gateway: &mut Gateway,
         copy: &mut LocalCopy,
         policy: Option<&ArchivePolicy>,
-        values: &mut ValueWatch,
+        on_rows: &mut dyn FnMut(&ArchiveTurn, &[Row]),
     ) {
         if let Some(connection) = &mut self.connection {
             let result = policy.ok_or(CopyError::NotHolder).and_then(|policy| {
                 connection.subscribe(turn, gateway, copy, policy)?;
-                connection.commit(turn, gateway, copy, values)
+                connection.commit(turn, gateway, copy, on_rows)
             });
             let Err(error) = result else { return };
             gateway.on_connection_lost(connection.conn);
@@ -209,7 +209,7 @@ impl QueueConnection {
         turn: &mut ArchiveTurn,
         gateway: &mut Gateway,
         copy: &mut LocalCopy,
-        values: &mut ValueWatch,
+        on_rows: &mut dyn FnMut(&ArchiveTurn, &[Row]),
     ) -> Result<(), CopyError> {
         if let Some(commit) = &self.commit {
             let Poll::Ready(result) = commit.job.poll() else { return Ok(()) };
@@ -230,7 +230,7 @@ impl QueueConnection {
             let ids = deliveries.iter().map(|delivery| delivery.id).collect();
             let markers = deliveries.iter().filter_map(|it| Some((it.barrier_token()?, it.shard))).collect();
             let rows = queue_rules::on_deliveries(copy.file_of(self.epoch)?, deliveries, turn.now_ms);
-            values.on_rows(turn, &rows);
+            on_rows(turn, &rows);
             self.commit = Some(Commit { job: copy.append(turn, rows), ids, bytes, markers });
             self.commit_at = None;
         }

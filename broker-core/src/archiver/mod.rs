@@ -250,7 +250,9 @@ impl Archiver {
             cx.copy.advance(cx.turn, policy, budget, may_compress);
         }
         let holder_policy = cx.holder_policy().map(|policy| &**policy);
-        cx.feed.advance(cx.turn, cx.gateway, cx.copy, holder_policy, &mut tasks.values);
+        cx.feed.advance(cx.turn, cx.gateway, cx.copy, holder_policy, &mut |turn, rows| {
+            tasks.values.on_rows(turn, rows);
+        });
         if policy.is_some() {
             tasks.maintenance.advance(cx);
             tasks.repair.advance(cx);

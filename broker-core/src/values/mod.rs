@@ -12,6 +12,7 @@ mod report;
 mod rule;
 mod rule_set;
 mod sample;
+mod sample_value;
 mod series;
 #[cfg(test)]
 mod tests;
@@ -21,4 +22,4 @@ pub(crate) use monitor::{MonitorTime, ValueMonitor};
 pub use report::{Excursion, FiringTest, ValueAlert, ValueFinding, ValueReport};
 pub use rule::{RuleError, VALUE_RULES_MAX, ValueRule};
 pub use rule_set::{ActiveRule, RuleSet};
-pub use sample::{SampleValue, Verdict};
+pub use sample_value::{SampleValue, Verdict};

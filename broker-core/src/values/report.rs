@@ -1,7 +1,7 @@
 //! The result of an evaluation of the value rules.
 
 use super::rule_set::ActiveRule;
-use super::sample::SampleValue;
+use super::sample_value::SampleValue;
 use crate::alerts::ReadingPosition;
 use std::sync::Arc;
 

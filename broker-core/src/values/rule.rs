@@ -1,6 +1,6 @@
 //! A value rule, and its verdict on one value.
 
-use super::sample::{SampleValue, Verdict};
+use super::sample_value::{SampleValue, Verdict, format_number};
 use crate::archive::policy::can_record;
 use crate::topic::{TopicFilter, filter_sets};
 use quorate_samples::numeric_text::NumericText;
@@ -222,14 +222,5 @@ fn parse_filter(name: &'static str, text: &str) -> Result<TopicFilter, RuleError
         _ if text.len() > NAME_BYTES_MAX => Err(RuleError::TooLong(name)),
         Some(_) => Err(RuleError::Filter(name, "it is a shared subscription".to_owned())),
         None => Ok(filter),
-    }
-}
-
-/// Writes very small and very large numbers with an exponent.
-pub(super) fn format_number(number: f64) -> String {
-    if number == 0.0 || (1e-4..1e15).contains(&number.abs()) {
-        number.to_string()
-    } else {
-        format!("{number:e}")
     }
 }

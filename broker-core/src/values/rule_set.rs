@@ -1,8 +1,8 @@
 //! The value rules in the replicated settings, and the readings that their evaluation needs.
 
 use super::rule::{RuleError, ValueRule};
-use super::sample::{SampleValue, Verdict, samples_of};
-use super::tracker::NEAR_HOLD_MS;
+use super::sample::samples_of;
+use super::sample_value::{NEAR_HOLD_MS, SampleValue, Verdict};
 use crate::archive::policy::{ArchivePolicy, JSON_SETTING};
 use crate::archive::row::Row;
 use crate::archive::tail::TailDemand;

@@ -6,7 +6,8 @@
 
 use super::report::ValueAlert;
 use super::rule_set::ActiveRule;
-use super::sample::{Sample, Verdict};
+use super::sample::Sample;
+use super::sample_value::Verdict;
 use super::tracker::{BURST_MS, EndedExcursion, ExcursionTracker, OpenExcursion, SeriesTime};
 
 /// How long an excursion that has ended is reported.

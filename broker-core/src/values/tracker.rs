@@ -10,11 +10,9 @@
 
 use super::report::{Excursion, ValueAlert};
 use super::rule_set::ActiveRule;
-use super::sample::{Sample, Verdict};
+use super::sample::Sample;
+use super::sample_value::{CLEAR_HOLD_MS, NEAR_HOLD_MS, Verdict};
 
-/// How long a value must be clearly good, or else merely good, before its excursion ends.
-pub(super) const CLEAR_HOLD_MS: i64 = 20_000;
-pub(super) const NEAR_HOLD_MS: i64 = 30 * 60_000;
 /// A sample is late if it arrives this long after its measurement.
 const LATE_MS: i64 = 30_000;
 /// The time in which a sensor sends its buffer. The readings that end a late excursion are awaited for so long.

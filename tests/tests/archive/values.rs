@@ -10,7 +10,7 @@ fn publish(nodes: &Cluster, node: u8, topic: &str, payload: &str) {
 
 #[test]
 fn a_new_rule_shows_the_last_values_and_its_mistakes() {
-    let nodes = start(1, "");
+    let nodes = start(1, "monitoring.listen = ['{http}']");
     publish(&nodes, 1, "lab/1/freezer", r#"{"celsius":-80.5,"volts":3}"#);
     publish(&nodes, 1, "lab/2/freezer", r#"{"celsius":-61}"#);
     let topics = |line: &str| nodes.run(&format!("topics {line} --config 1.toml"));

@@ -119,8 +119,8 @@ fn precedes_old_holder(model: &Model<'_>, clocks: &WallClocks, gap: &ArchiveGap)
         let has_started = |policy: &ArchivePolicy| {
             policy.filters.iter().any(|it| it.filter == *filter && it.since_ms.is_some())
         };
-        let change = policies.windows(2).find(|it| it[1].0 > added.submitted && has_started(&it[1].1));
-        let started = change.filter(|it| !has_started(&it[0].1)).map_or(added.submitted, |it| it[1].0);
+        let change = policies.windows(2).find(|it| it[1].0 > added.submitted && has_started(it[1].1));
+        let started = change.filter(|it| !has_started(it[0].1)).map_or(added.submitted, |it| it[1].0);
         let from = model.at(added.submitted);
         let start = clocks.on_any_clock(from, model.at(started) + HEALTH_SAMPLE_PERIOD);
         upgraded_at.is_none_or(|at| at > from) && start.contains(&gap.from_ms) && start.contains(&gap.to_ms)

@@ -232,9 +232,9 @@ mod tests {
     }
 
     #[test]
-    fn generic_body_is_the_released_one() {
+    fn generic_body_has_the_released_fields() {
         let expected = json!({
-            "alert": "node_down", "about": "node 2", "state": "over", "since_ms": 1_000,
+            "alert": "node_down", "about": "node 2", "state": "over", "since_ms": 1_000, "occurrence": 1,
             "sender": "quorate lab, node 1", "text": "quorate lab, node 1: down",
         });
         assert_eq!(body(WebhookFormat::Generic, "down", AlertState::Resolved), expected);

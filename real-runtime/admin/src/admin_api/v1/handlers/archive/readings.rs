@@ -1,6 +1,6 @@
 //! The routes that read the archive, with the rights of the caller.
 
-use super::{describe_lack, unexpected_response, value_rules};
+use super::{describe_lack, unexpected_response};
 use crate::admin_api::archive::queries::{ArchiveQuery, QueryKind};
 use crate::admin_api::archive::{now_ms, policy};
 use crate::admin_api::v1::body::{FileDownload, Json};
@@ -10,6 +10,7 @@ use crate::admin_api::v1::repeated::MultiValueQuery;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::internal::archive::{ArchiveError, ArchiveRequest, ArchiveResponse, QueryOutput};
+use broker_core::internal::values::RuleSet;
 use futures_util::stream;
 use http_body_util::StreamBody;
 use hyper::StatusCode;
@@ -18,7 +19,7 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_common::admin_types::archive::{
     ArchiveGaps, ArchiveGapsQuery, ArchivedTopics, ArchivedTopicsQuery, ArrivalPeriod, ExportFormat,
-    ExportQuery, Plot, PlotQuery, ReadingSelection, WARNINGS_TRAILER,
+    ExportQuery, Plot, PlotLimit, PlotQuery, ReadingSelection, WARNINGS_TRAILER,
 };
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
@@ -73,7 +74,7 @@ pub(in crate::admin_api::v1) async fn plot(
     let (stream, lack) = start(&call, QueryKind::Plot(query.clone()), true).await?;
     let mut plot: Plot = collect(stream).await?;
     plot.warnings.extend(lack);
-    plot.limits = value_rules::limits(&call, &query, &plot);
+    plot.limits = limits(&call, &query, &plot);
     let range = ArrivalPeriod { from_ms: plot.since_ms, to_ms: plot.until_ms.min(now_ms()) };
     let unarchived = policy(call.node()).unwrap_or_default().unarchived(&topic);
     let held = ArrivalPeriod { from_ms: plot.first_state_ms, to_ms: plot.since_ms };
@@ -205,4 +206,18 @@ fn trailer(mut warnings: Vec<String>) -> HeaderMap {
     }
     let value = HeaderValue::from_str(&encode(&to_json(&warnings))).expect("the text is printable ASCII");
     HeaderMap::from_iter([(HeaderName::from_static(WARNINGS_TRAILER), value)])
+}
+
+/// The limits of the rules for the topic and the field of `query`, on the axis of `plot`.
+fn limits(call: &ApiCall, query: &PlotQuery, plot: &Plot) -> Vec<PlotLimit> {
+    let (rules, mut limits) = (RuleSet::of(&call.node().borrow().settings()).rules, Vec::new());
+    for active in
+        rules.iter().filter(|it| Some(&it.rule.field) == query.field.as_ref() && it.matches(&query.topic))
+    {
+        for (label, value) in active.rule.limits_on_axis(&plot.unit, &plot.states) {
+            let limit = PlotLimit { value, label };
+            limits.extend((!limits.contains(&limit)).then_some(limit));
+        }
+    }
+    limits
 }

@@ -11,7 +11,6 @@ use broker_core::auth::Permissions;
 use broker_core::internal::archive::ArchivePolicy;
 use broker_core::internal::values::{ActiveRule, RuleSet, VALUE_RULES_MAX, ValueAlert};
 use hyper::StatusCode;
-use quorate_common::admin_types::archive::{Plot, PlotLimit, PlotQuery};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
@@ -122,20 +121,6 @@ pub(in crate::admin_api::v1) async fn preview(
     let mut preview: ValuePreview = collect(stream).await?;
     preview.warnings.extend(lack.into_iter().chain(warn_without_destination(&call)));
     Ok(Json(preview))
-}
-
-/// The limits of the rules for the topic and the field of `query`, on the axis of `plot`.
-pub(super) fn limits(call: &ApiCall, query: &PlotQuery, plot: &Plot) -> Vec<PlotLimit> {
-    let (rules, mut limits) = (rules(call).rules, Vec::new());
-    for active in
-        rules.iter().filter(|it| Some(&it.rule.field) == query.field.as_ref() && it.matches(&query.topic))
-    {
-        for (label, value) in active.rule.limits_on_axis(&plot.unit, &plot.states) {
-            let limit = PlotLimit { value, label };
-            limits.extend((!limits.contains(&limit)).then_some(limit));
-        }
-    }
-    limits
 }
 
 /// A warning for each rule whose topics are not archived.
