@@ -50,7 +50,8 @@ fn an_open_door_alerts_across_a_restart_and_a_stale_holder_does_not_revive_the_a
     use std::time::Duration;
 
     let webhook = http::MockServer::start(|_| (200, String::new()));
-    let mut nodes = start(3, &format!("[alerts]\nwebhook = '{}/'", webhook.url()));
+    let mut nodes =
+        start(3, &format!("monitoring.listen = ['{{http}}']\nalerts.webhook = '{}/'", webhook.url()));
     let next = |timeout_s| {
         let deadline = std::time::Instant::now() + Duration::from_secs(timeout_s);
         let receive =

@@ -171,7 +171,7 @@ fn a_rule_watches_a_topic_that_is_known_only_from_its_retained_message() {
     node.stop();
     let (mut node, _) = dir.serve("data = 'data'");
     dir.succeed("topics watch lab/+ --after 1s --config q.toml");
-    let alert = node.await_output("the last one is the topic's retained message");
+    let alert = node.await_output("the time of the last one is not known");
     assert!(alert.contains("lab/ตู้เย็น"), "{alert}");
 }
 
