@@ -7,8 +7,10 @@ use super::cases::InvariantCase;
 use super::client::{get, items};
 use super::files::RELAY;
 use super::host::{CLOCK_STEP_MS, EPOCH_MS};
+use super::topology::HostState;
 use super::webhook::{self, FILE, FLAKY, STEADY, TEMPORARY, WebhookPost};
 use super::world::{NodeStateAtStart, OperationsRun, pause};
+use quorate_common::config::REJOIN_ID_STEP;
 use sim::scenario::ALERT_DEADLINE_S;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -188,7 +190,9 @@ impl AlertChecker {
         for (alert, changes) in &self.causes {
             let (since, cause) = *changes.last().expect("a cause is absent at first");
             let last = posts.iter().rfind(|(post, _)| post.alert == *alert && post.retry_at.is_none());
-            let owner = owner_id(alert).and_then(|id| topology.hosts.iter().position(|host| host.id == id));
+            // The alert of a lost member stays until that member is replaced.
+            let is_at = |id: u32, host: &HostState| host.id % REJOIN_ID_STEP == id % REJOIN_ID_STEP;
+            let owner = owner_id(alert).and_then(|id| topology.hosts.iter().position(|host| is_at(id, host)));
             let is_informed = |group: &Vec<usize>| {
                 let is_known = |(post, had_majority): &(&WebhookPost, &bool)| {
                     let is_intact = |node: &usize| topology.hosts[*node].wiped_at < post.at;
