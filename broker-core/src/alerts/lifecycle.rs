@@ -159,7 +159,7 @@ impl Lifecycle {
         self.absent_since.clear();
     }
 
-    /// Whether this node or a connected member observes the condition of the alert `key`.
+    /// Whether this node or another member observes the condition of the alert `key`.
     pub(super) fn is_held(&self, key: &str, members: &Members) -> bool {
         self.holds(key) || members.holders(key).next().is_some()
     }

@@ -36,6 +36,8 @@ pub(super) struct Members {
     pub(super) own: NodeId,
     others: BTreeSet<NodeId>,
     reports: BTreeMap<NodeId, Rc<MemberReport>>,
+    /// The arrival of each report that is recent.
+    received_at: BTreeMap<NodeId, Instant>,
     /// The number of this node's last report.
     last_number: u64,
     /// The numbers and times of this node's recent reports, oldest first.
@@ -55,6 +57,7 @@ impl Members {
             own,
             others: BTreeSet::new(),
             reports: BTreeMap::new(),
+            received_at: BTreeMap::new(),
             last_number: clock.wall_ms,
             published: VecDeque::new(),
             connected_at: BTreeMap::new(),
@@ -83,6 +86,7 @@ impl Members {
     /// Forgets the reports of this node that are too old to prove a connection.
     pub(super) fn advance(&mut self, clock: &AlertClock) {
         while self.published.pop_front_if(|(_, at)| clock.has_elapsed(*at, SUSPICION_S)).is_some() {}
+        self.received_at.retain(|_, at| !clock.has_elapsed(*at, SUSPICION_S));
         for member in Vec::from_iter(self.connected().map(|(member, _)| member)) {
             self.connected_at.insert(member, clock.now);
         }
@@ -98,6 +102,7 @@ impl Members {
                 && self.reports.get(&member).is_none_or(|known| known.number < report.number)
             {
                 self.reports.insert(member, report);
+                self.received_at.insert(member, clock.now);
             }
         }
         self.advance(clock);
@@ -142,10 +147,12 @@ impl Members {
         node != self.own && clock.has_elapsed(*self.connected_at.get(&node).unwrap_or(&self.started), seconds)
     }
 
-    /// The other connected members that observe the condition of the alert `key`.
+    /// The other members that have recently reported the condition of the alert `key`. After a partition, this node
+    /// can regain its majority before such a member is connected.
     pub(super) fn holders(&self, key: &str) -> impl Iterator<Item = NodeId> {
         let hash = key_hash(key);
-        self.connected().filter(move |(_, report)| report.holding.contains(&hash)).map(|(member, _)| member)
+        let recent = self.reports.iter().filter(|(member, _)| self.received_at.contains_key(member));
+        recent.filter(move |(_, report)| report.holding.contains(&hash)).map(|(member, _)| *member)
     }
 
     /// The last known channels of the other members.
