@@ -48,7 +48,7 @@ pub struct SilenceReport {
     pub silent: Vec<SilentTopic>,
     /// The number of silent topics beyond the limit of alerts.
     pub unreported: usize,
-    /// Those of them that have exceeded their rule last, the latest first.
+    /// The unreported topics that became silent most recently, the latest first.
     pub latest_unreported: Vec<SilentTopic>,
 }
 

@@ -56,7 +56,7 @@ impl TailRequest {
     /// in the order of their keys.
     ///
     /// # Errors
-    /// Those of `read`.
+    /// Returns the first error of `read`.
     pub fn page<E>(
         &self,
         topics: &[&str],
