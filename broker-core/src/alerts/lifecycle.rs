@@ -164,6 +164,11 @@ impl Lifecycle {
         self.holds(key) || members.holders(key).next().is_some()
     }
 
+    /// Whether this node cannot evaluate the rule of the alert `key`.
+    pub(super) fn is_undecided(&self, key: &str) -> bool {
+        self.undecided.contains(&table::split_key(key).0)
+    }
+
     pub(super) fn holding(&self) -> BTreeSet<u64> {
         self.tracked.keys().filter(|key| self.holds(key)).map(|key| key_hash(key)).collect_btree()
     }
@@ -175,10 +180,7 @@ impl Lifecycle {
     }
 
     pub(super) fn active(&self, table: &AlertTable, members: &Members) -> impl Iterator<Item = Notification> {
-        let is_shown = |key: &str| {
-            self.holds(key)
-                || (self.undecided.contains(&table::split_key(key).0) && !self.is_held(key, members))
-        };
+        let is_shown = |key: &str| self.holds(key) || (self.is_undecided(key) && !self.is_held(key, members));
         let shown = table.records.iter().filter(move |(key, record)| record.is_firing() && is_shown(key));
         shown.map(|(key, record)| self.notification(key, record))
     }
@@ -193,9 +195,7 @@ impl Lifecycle {
             Some(owner) => owner == members.own,
             None => members.has_majority() && !self.is_impaired,
         };
-        has_evidence
-            && clock.has_elapsed(self.started, WARM_UP_S)
-            && !self.undecided.contains(&table::split_key(key).0)
+        has_evidence && clock.has_elapsed(self.started, WARM_UP_S) && !self.is_undecided(key)
     }
 
     fn final_details(&self, key: &str, record: &AlertRecord) -> AlertDetails {

@@ -246,13 +246,17 @@ impl Sender {
     }
 }
 
-/// Whether this node would know if the resolved alert `key` had fired again, or were about to.
-fn is_still_resolved(key: &str, record: &AlertRecord, members: &Members, lifecycle: &Lifecycle) -> bool {
+/// Whether the state of the alert `key` agrees with its condition. If that is unknown, only a firing alert is sent.
+fn is_current(key: &str, record: &AlertRecord, members: &Members, lifecycle: &Lifecycle) -> bool {
     let is_informed = match record.owner().filter(|owner| members.contains(*owner)) {
         Some(owner) => owner == members.own || members.connected_report(owner).is_some(),
         None => members.has_majority(),
     };
-    is_informed && !lifecycle.is_held(key, members)
+    let has_ended = is_informed && !lifecycle.is_held(key, members);
+    match record.is_firing() {
+        true => !has_ended || lifecycle.is_undecided(key),
+        false => has_ended,
+    }
 }
 
 impl Attempt {
@@ -272,10 +276,10 @@ impl ChannelState {
         let mut former = std::mem::take(&mut self.claimed);
         for (key, record) in &table.records {
             let is_expiring = self.expiring.remove(key) && record.is_firing();
-            if !is_expiring && !record.is_owed(&self.channel.id) {
-                continue;
-            }
-            let may_send = record.is_firing() || is_still_resolved(key, record, members, lifecycle);
+            let may_send = match record.is_owed(&self.channel.id) {
+                true => is_current(key, record, members, lifecycle),
+                false => is_expiring,
+            };
             if may_send && record.rank(members.own) <= self.last_sender(record, members) {
                 let new = ClaimedNotification { version: record.version, due: clock.now, is_refused: false };
                 let claimed = former.remove(key).filter(|it| it.version == record.version).unwrap_or(new);
