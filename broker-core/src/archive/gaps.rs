@@ -204,10 +204,12 @@ pub(crate) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap], started_ms: i
         // A copy that was absent knows nothing about the cause.
         let was_absent =
             matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed | GapReason::MissedImport);
+        // A wrong clock can date a lost reading before the start, and a new copy has never had that reading. A loss
+        // that ends after the start meets the new copy's gap there.
+        let is_misdated = |lost: &ArchiveGap| lost.reason != GapReason::NoCopy && lost.to_ms <= started_ms;
         let reason = match (own.reason, other.reason) {
-            // A wrong clock can date a lost reading before the start, and a new copy has never had that reading.
-            (lost, GapReason::Starting) if lost != GapReason::NoCopy && is_other_new => lost,
-            (GapReason::Starting, lost) if lost != GapReason::NoCopy && is_own_new => lost,
+            (lost, GapReason::Starting) if is_misdated(own) && is_other_new => lost,
+            (GapReason::Starting, lost) if is_misdated(other) && is_own_new => lost,
             (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
             // This cause affects all copies.
             (_, GapReason::WrongClock) => GapReason::WrongClock,
