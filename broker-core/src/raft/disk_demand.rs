@@ -22,8 +22,8 @@ pub(crate) enum FollowerDiskDemand {
 }
 
 impl FollowerDiskDemand {
-    /// Estimates the disk space that an encoded message needs, assuming snapshot pieces of
-    /// `piece_bytes`.
+    /// Estimates the disk space that an encoded message needs. A snapshot's first piece is its largest, and is assumed
+    /// to have `piece_bytes` unless it is this message.
     pub(crate) fn of(message: &[u8], piece_bytes: usize) -> Self {
         // Match on the variant index, because decoding an append would copy all its entries.
         match message {
@@ -33,7 +33,8 @@ impl FollowerDiskDemand {
                     let others = count.saturating_sub(1);
                     let is_last_piece = number == others;
                     let last = if is_last_piece { piece.len() as u64 } else { 0 };
-                    let bytes = u64::from(others).saturating_mul(piece_bytes.max(piece.len()) as u64);
+                    let piece_bytes = if number == 0 { piece.len() } else { piece_bytes.max(piece.len()) };
+                    let bytes = u64::from(others).saturating_mul(piece_bytes as u64);
                     FollowerDiskDemand::Snapshot { bytes: bytes.saturating_add(last), is_last_piece }
                 }
                 _ => FollowerDiskDemand::Nothing,
@@ -71,6 +72,7 @@ mod tests {
         assert_eq!(demand(append), FollowerDiskDemand::Entries);
         assert_eq!(demand(RaftMessage::Heartbeat { term, commit }), FollowerDiskDemand::Nothing);
         assert_eq!(demand(piece(0, 100)), FollowerDiskDemand::Snapshot { bytes: 200, is_last_piece: false });
+        assert_eq!(demand(piece(0, 30)), FollowerDiskDemand::Snapshot { bytes: 60, is_last_piece: false });
         assert_eq!(demand(piece(2, 7)), FollowerDiskDemand::Snapshot { bytes: 207, is_last_piece: true });
     }
 }

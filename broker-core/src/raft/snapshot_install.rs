@@ -140,6 +140,11 @@ impl RaftGroup {
         deferred.chain(received).chain(unsynced).chain(committed).any(|held| held == index)
     }
 
+    /// The size of the pieces of the snapshot that is being received. The leader's limit may differ from this node's.
+    pub(crate) fn received_piece_bytes(&self) -> Option<usize> {
+        self.receiving.first_piece().map(Bytes::len)
+    }
+
     pub(crate) fn deferred_snapshot_bytes(&self) -> u64 {
         self.receiving
             .deferred

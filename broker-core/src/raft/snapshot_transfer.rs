@@ -223,6 +223,13 @@ pub(super) struct IncomingSnapshot {
     pub(super) segments: (LogIndex, Vec<SegmentId>),
 }
 
+impl IncomingSnapshot {
+    pub(super) fn first_piece(&self) -> Option<&Bytes> {
+        let partial = self.partial.as_ref().and_then(|partial| partial.pieces.get(&0));
+        partial.or_else(|| self.deferred.as_ref()?.chunks.first())
+    }
+}
+
 /// A complete snapshot that is not validated yet, or whose message segments may not be on this node's disk.
 ///
 /// Installing it would tell the leader that this replica holds those messages. So the last piece stays

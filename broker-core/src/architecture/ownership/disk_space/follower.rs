@@ -25,8 +25,9 @@ impl OwnershipNode {
     /// Returns whether there is disk space to store an incoming Raft message, and marks the shard
     /// as stalled if not. A rejected message is treated as lost, and the leader resends it.
     pub(crate) fn admit_raft_message(&mut self, shard: ShardId, message: &[u8]) -> bool {
-        let demand =
-            FollowerDiskDemand::of(message, self.group_limits.piece_bytes_max.min(snapshot_chunk_bytes()));
+        let piece_bytes = self.replicas.get(shard).and_then(|replica| replica.group().received_piece_bytes());
+        let own_limit = self.group_limits.piece_bytes_max.min(snapshot_chunk_bytes());
+        let demand = FollowerDiskDemand::of(message, piece_bytes.unwrap_or(own_limit));
         let bytes = match demand {
             FollowerDiskDemand::Nothing => return true,
             FollowerDiskDemand::Entries | FollowerDiskDemand::Snapshot { is_last_piece: false, .. } => {
