@@ -8,6 +8,7 @@ use crate::record::wall_ms;
 use crate::session::{CloseReason, RESPONSE_TIMEOUT, RecorderSession, UserNotice};
 use crate::status::{self, WarningLimiter};
 use crate::writer::WriterHandle;
+use broker_core::codec::packet::Connect;
 use broker_core::codec::{DecodeError, ReasonCode, Version};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -110,6 +111,8 @@ enum LinkError {
     Lost(#[from] io::Error),
     #[error("the broker sent invalid MQTT ({0}); check the port, and whether it needs mqtts://")]
     Malformed(#[from] DecodeError),
+    #[error("the broker answers to MQTT 3.1.1")]
+    Probed,
     #[error(transparent)]
     Session(#[from] CloseReason),
 }
@@ -187,6 +190,7 @@ impl RecorderDriver<'_> {
         {
             let mut client = BrokerConnection::new(stream.map_err(LinkError::Dial)?, self.failover.version());
             let connect = self.session.on_connected(now, client.version());
+            let connect = if self.failover.is_probing() { Connect::new(Version::V3, "") } else { connect };
             client.queue(&self.login.with_credentials(connect));
             self.link = LinkState::Open(client);
         }
@@ -196,6 +200,9 @@ impl RecorderDriver<'_> {
             self.session.on_bytes(now);
             let wall_ms = wall_ms();
             while let Some(packet) = client.next_buffered()? {
+                if self.failover.is_probing() {
+                    return Err(LinkError::Probed);
+                }
                 self.session.on_packet(now, wall_ms, packet)?;
             }
         }
@@ -216,6 +223,7 @@ impl RecorderDriver<'_> {
             (None, LinkError::Session(CloseReason::Refused(UnsupportedProtocolVersion))) => {
                 ConnectOutcome::UnsupportedVersion
             }
+            (None, LinkError::Probed) => ConnectOutcome::Probed,
             (None, LinkError::Lost(_) | LinkError::Malformed(_)) => ConnectOutcome::Unanswered,
             (None, _) => ConnectOutcome::Failed,
         };
@@ -231,7 +239,9 @@ impl RecorderDriver<'_> {
                 now,
                 format!("{problem}; check the user and password, or repeat the setup with --connection"),
             )?;
-        } else if outcome != ConnectOutcome::UnsupportedVersion || self.failover.version() == Version::V3 {
+        } else if outcome != ConnectOutcome::Probed
+            && (outcome != ConnectOutcome::UnsupportedVersion || self.failover.version() == Version::V3)
+        {
             self.warnings.warn(format!("{problem}; reconnecting"));
         }
         self.session.on_disconnected();

@@ -11,7 +11,7 @@ use rusqlite::Connection;
 use rusqlite::types::FromSql;
 use std::io::{Read as _, Write as _};
 use std::iter::repeat_n;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use tests::installed::{are_installed, has_loopback_network};
 use tests::small_disk::SmallDisk;
@@ -162,14 +162,40 @@ fn a_proxy_that_fails_or_refuses_mqtt_5_loses_no_queued_reading() {
             assert!(link.read(&mut [0; 1_000]).expect("a CONNECT") > 0);
             link.write_all(answer).expect("the recorder waits");
         }
-        let (near, far) = (proxy.accept().expect("a connection").0, tests::dial(address));
-        for (from, to) in [(&near, &far), (&far, &near)] {
-            let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a descriptor"));
-            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
-        }
+        relay(&proxy.accept().expect("a connection").0, address);
         recorder.await_output("recording ");
         payloads_until(&dir, "queued");
         assert_eq!(recorder.count_lines("MQTT 3.1.1") > 0, failures == 1);
+    }
+}
+
+#[test]
+fn a_new_recorder_falls_back_only_if_the_broker_is_up_and_closes_mqtt_5() {
+    for closes_v5 in [false, true] {
+        let (dir, _node, address) = subscribed();
+        let (proxy, proxy_address) = bind_loopback();
+        std::thread::spawn(move || {
+            for (attempt, near) in proxy.incoming().flatten().enumerate() {
+                let mut connect = [0; 16];
+                let count = near.peek(&mut connect).expect("a CONNECT");
+                let is_v5 = connect[..count].windows(5).any(|bytes| bytes == b"MQTT\x05");
+                if attempt >= 3 && !(closes_v5 && is_v5) {
+                    relay(&near, address);
+                }
+            }
+        });
+        let mut recorder = dir.start(&format!("recorder lab/# new.db --broker {proxy_address}"));
+        recorder.await_output("recording ");
+        assert_eq!(recorder.count_lines("MQTT 3.1.1") > 0, closes_v5);
+    }
+}
+
+/// Forwards the connection `near` to `address`, in both directions.
+fn relay(near: &TcpStream, address: SocketAddr) {
+    let far = tests::dial(address);
+    for (from, to) in [(near, &far), (&far, near)] {
+        let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a descriptor"));
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
     }
 }
 
