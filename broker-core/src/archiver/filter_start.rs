@@ -64,7 +64,8 @@ impl FilterStart {
     }
 }
 
-/// The new filters that are in effect, each with the time of its last subscription.
+/// The new filters that are in effect, each with the time of its last subscription. If a holder has not confirmed its
+/// subscription, the filter starts now: that holder may have subscribed since, and would have a needless gap.
 fn started(
     policy: &ArchivePolicy,
     statuses: &CallResults<MemberStatus>,
@@ -73,8 +74,11 @@ fn started(
     let holders = policy.holders.iter().filter_map(|holder| statuses.get(&NodeId(*holder)));
     let reachable = holders.filter(|it| !matches!(it, Err(CopyError::Unreachable | CopyError::Outdated)));
     let since_ms = |filter: &ArchiveFilter| {
-        let times = Vec::from_iter(reachable.clone().map(|it| it.as_ref().ok()?.subscriptions.of(filter)));
-        times.iter().copied().max().flatten().filter(|_| is_late || !times.contains(&None))
+        let answers = reachable.clone().flatten();
+        let times = Vec::from_iter(answers.filter_map(|it| Some((it.subscriptions.of(filter)?, it.time_ms))));
+        let has_all = times.len() == policy.holders.len();
+        let starts = times.iter().map(|&(at_ms, now_ms)| if has_all { at_ms } else { at_ms.max(now_ms) });
+        starts.max().filter(|_| is_late || times.len() == reachable.clone().count())
     };
     let new = policy.filters.iter().filter(|filter| filter.since_ms.is_none());
     new.filter_map(|filter| Some((filter.clone(), since_ms(filter)?))).collect()
