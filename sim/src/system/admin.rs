@@ -49,10 +49,11 @@ impl BrokerSystem<'_> {
         }
     }
 
-    /// Sends the operator's pending membership change to a running node. Each request tries the next node.
+    /// Sends the operator's pending membership change to a running node of the first site. Each request tries the next
+    /// node.
     pub(super) fn send_operator_request(&mut self, world: &mut World<Self>) {
         let Some((request, input)) = self.operator.next_request() else { return };
-        let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
+        let (first, count) = (usize::try_from(request).unwrap_or(0), self.first_site_len());
         if let Some(node) =
             (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
         {
