@@ -54,10 +54,15 @@ struct MemberReport<'a> {
 /// A member that accepts a client below [`FeatureLevel::OLDEST_SERVED`].
 fn serves_below_oldest(model: &Model<'_>) -> Option<Violation> {
     let reports: Vec<MemberReport<'_>> = accounts(model).collect();
+    let connected = BTreeMap::from_iter(model.events().filter_map(|(index, _, event)| match event {
+        Event::Connected { conn, .. } => Some((*conn, index)),
+        _ => None,
+    }));
     model.conns.values().find_map(|conn| {
         let (accepted, node) = (conn.accepted()?, conn.node);
-        // A CONNACK can arrive after the next process of its node has reported a level.
-        let exit = model.faults.downs.iter().find(|down| down.node == node && down.index > conn.opened);
+        // A connection can be opened before its process starts, and get its CONNACK after that process has ended.
+        let served = connected.get(&conn.id).copied().unwrap_or(conn.opened);
+        let exit = model.faults.downs.iter().find(|down| down.node == node && down.index > served);
         let until = exit.map_or(accepted, |down| down.index.min(accepted));
         let report = reports.iter().rfind(|report| report.node == node && report.index < until)?;
         model.cases.judged("accepted connections");

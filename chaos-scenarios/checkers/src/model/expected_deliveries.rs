@@ -134,9 +134,12 @@ fn holds_across_sites(
     bridges: &BridgeHistory<'_, '_>,
     expected: &mut ExpectedDelivery,
 ) -> bool {
-    let (message, client) =
-        (&model.published[&expected.tag], model.client_of(model.lifetime(expected.lifetime)));
-    if matches!(expected.missing, DeliveryStatus::Excused(_, DropReason::NotAuthorized))
+    let (message, lifetime) = (&model.published[&expected.tag], model.lifetime(expected.lifetime));
+    let client = model.client_of(lifetime);
+    // A drop that names the subscriber is no refusal of the bridge.
+    let own_drops = model.drops.get(&(Some(lifetime.client_id), expected.tag));
+    if let DeliveryStatus::Excused(index, reason @ DropReason::NotAuthorized) = expected.missing
+        && own_drops.is_none_or(|drops| !drops.contains(&(index, reason)))
         && bridges.is_v5
         && bridges.may_be_forbidden(message)
     {
