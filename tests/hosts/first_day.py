@@ -18,6 +18,7 @@ from machines import (
     query,
     refuse,
     report,
+    run,
     state,
     succeed,
     wait_until,
@@ -29,9 +30,13 @@ HOSTS = (1, 2, 3)
 
 
 def boot_lab() -> None:
-    """On lab-2, sudo needs a password. On lab-3, the package has started an empty node."""
+    """On lab-2, sudo needs a password. On lab-3, the package has started an empty node.
+
+    The startup file on lab-1 prints an unfinished line, and starts another shell.
+    """
     boot(1, 2)
     boot(3, package=os.environ["PACKAGE"])
+    as_root(1, "echo 'printf welcome; exec sh' >/home/admin/.bashrc")
     as_root(2, "echo 'admin ALL = ALL' >/etc/sudoers.d/admin")
 
 
@@ -53,6 +58,12 @@ def check_refusals() -> None:
             "systemd-run -q --unit busy systemd-socket-activate --listen 0.0.0.0:8883 --accept true",
             "already in use",
             "systemctl stop busy",
+        ),
+        (
+            1,
+            "cp /home/admin/.bashrc /root; echo 'cat >/dev/null' >/home/admin/.bashrc",
+            "the start of the shell has not finished",
+            "cp /root/.bashrc /home/admin",
         ),
         (1, "mkdir -p /var/lib/quorate/node-1/x", "has the data of a node", "rm -r /var/lib/quorate"),
         (3, "mosquitto_pub -q 1 -r -t a -m 1", "has the data of a node", "mosquitto_pub -q 1 -r -t a -n"),
@@ -115,10 +126,14 @@ def check_existing_cluster() -> None:
     succeed("ssh lab-1 'sudo quorate add-sensor fridge && test -r fridge/sensor.json'")
     refuse(DEPLOY.replace("deploy lab", "deploy lost"), "is not from lost", *HOSTS)
     refuse(f"quorate replace-host lab lab-2 --yes {PASSWORD}", "is running, so it is not replaced", *HOSTS)
-    hold = ["ssh", "lab-3", "sudo flock /run/quorate-deploy.lock sh -c 'echo locked; cat'"]
-    with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
-        assert other.stdout and other.stdout.readline()
+    # This run waits for its confirmation.
+    terminal, device = pty.openpty()
+    with subprocess.Popen(shlex.split(f"quorate reboot lab {PASSWORD}"), stdin=device, stderr=device):
+        question = b""
+        while b"Continue?" not in question:
+            question += os.read(terminal, 4096)
         refuse(f"quorate reboot lab --yes {PASSWORD}", "another run", *HOSTS)
+        os.write(terminal, b"n\n")
 
     # A node that has lost only its data keeps its installation.
     as_root(2, "systemctl stop quorate; rm -r /var/lib/quorate/node-2")
@@ -142,7 +157,12 @@ def check_existing_cluster() -> None:
 
 def check_single_node() -> None:
     shutil.rmtree("lab")
-    succeed("quorate deploy lab lab-3 --keep 30d --yes")
+    deploy = "quorate deploy lab lab-3 --keep 30d --yes"
+    as_root(3, "mkdir /var/lib/quorate-backups; mount -t tmpfs -o nr_inodes=1 full /var/lib/quorate-backups")
+    failed = run(deploy)
+    assert "cannot take a backup" in failed.stderr, failed.stdout + failed.stderr
+    as_root(3, "umount /var/lib/quorate-backups")
+    succeed(deploy)
     succeed("quorate add-sensor lab oven")
     succeed("quorate reboot lab --yes")
     assert "keep" in succeed("quorate upgrade lab --yes")

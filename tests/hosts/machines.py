@@ -42,11 +42,11 @@ def state(host: int) -> str:
     """All that the commands can leave on a host, except the contents of its secrets and its data."""
     return as_root(
         host,
-        r"""cd /; getent passwd quorate | cut -d: -f 1,6; sha256sum usr/bin/quorate 2>/dev/null || true
+        r"""cd /; grep ^quorate: etc/passwd | cut -d: -f 1,6; cksum usr/bin/quorate 2>/dev/null || true
         find etc/quorate etc/systemd/system/*quorate* etc/systemd/system/*/quorate* usr/bin/*quorate* \
             usr/bin/.quorate* run/quorate-deploy var/lib/quorate* tmp/ var/tmp/ home/admin/ -maxdepth 1 \
             ! -path 'var/lib/quorate*/*' ! -name 'systemd-private*' ! -name '.sudo*' \
-            -printf '%p %u %m\n' 2>/dev/null | sort
+            -exec stat -c '%n %U %a' {} + 2>/dev/null | sort
         ls -d var/lib/quorate/node-* 2>/dev/null || true
         systemctl is-active quorate quorate-backup.timer || true""",
     )

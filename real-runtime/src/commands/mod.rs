@@ -136,6 +136,9 @@ pub(crate) enum Command {
     Bench(bench::BenchOptions),
     Completions(completions::CompletionsOptions),
     Man(man::ManOptions),
+    #[cfg(not(madsim))]
+    #[command(hide = true)]
+    HostStep(deploy::host_step::HostStepOptions),
 }
 
 /// Parses the process arguments and runs the subcommand. Exits the process after `--help`,
@@ -164,7 +167,7 @@ pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
 /// Defines the whole command line.
 pub(crate) fn command() -> clap::Command {
     let root = Cli::command();
-    let commands: Vec<(&str, String)> = (root.get_subcommands())
+    let commands: Vec<(&str, String)> = (root.get_subcommands().filter(|it| !it.is_hide_set()))
         .map(|it| (it.get_name(), it.get_about().map(ToString::to_string).unwrap_or_default()))
         .collect();
     let template = help::template(&commands, &HEADINGS);
@@ -239,5 +242,7 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
             Ok(())
         }
         Command::Man(options) => man::execute(options, command()),
+        #[cfg(not(madsim))]
+        Command::HostStep(options) => deploy::host_step::execute(options),
     }
 }

@@ -2,7 +2,8 @@
 
 use super::host::RemoteHost;
 use super::lab::DeploymentDir;
-use super::session::{SessionError, SudoPassword};
+use super::session::SessionError;
+use super::sudo::SudoPassword;
 use super::{outdated, wait_until};
 use crate::commands::output::print_line;
 use quorate_common::address::{Address, Host};

@@ -6,7 +6,7 @@
 use super::host::RemoteHost;
 use super::lab::{DeploymentDir, HostSpec};
 use super::program::ClusterBinaries;
-use super::{BinaryOptions, SudoOptions, checks, wait_until};
+use super::{BinaryOptions, SudoOptions, addresses, checks, wait_until};
 use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
@@ -81,7 +81,8 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
         )));
     }
     let mut lab = DeploymentDir::read(&options.folder)?;
-    let mut founders = inspect(options, &lab)?;
+    let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
+    let mut founders = inspect(options, &lab, &mut programs)?;
     let addresses = Vec::from_iter(founders.iter().map(|founder| founder.host.address.clone()));
     let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
     if founders.iter().any(|founder| !founder.is_installed) {
@@ -92,7 +93,7 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
         )?;
     }
     let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
-    check_hosts(options, &mut founders, ports)?;
+    check_hosts(&mut founders, ports, &mut programs)?;
     if !founders.iter().all(InitialHost::has_started) {
         print_line(&plan(options, &lab, &founders))?;
         options.confirmation.ask(&format!("set up {}", counted(founders.len() as u64, "host")))?;
@@ -141,7 +142,11 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     ))
 }
 
-fn inspect(options: &CreateOptions, lab: &DeploymentDir) -> Result<Vec<InitialHost>, Failure> {
+fn inspect(
+    options: &CreateOptions,
+    lab: &DeploymentDir,
+    programs: &mut ClusterBinaries,
+) -> Result<Vec<InitialHost>, Failure> {
     let (mut sudo, mut founders) = (options.access.sudo()?, Vec::<InitialHost>::new());
     for (index, target) in options.hosts.iter().enumerate() {
         if options.hosts[..index].iter().any(|other| other.destination == target.destination) {
@@ -151,7 +156,9 @@ fn inspect(options: &CreateOptions, lab: &DeploymentDir) -> Result<Vec<InitialHo
             )));
         }
         print_line(&format!("{}: checking the host", target.destination))?;
-        let mut host = RemoteHost::connect(&lab.complete(target), &mut sudo)?;
+        let target = lab.complete(target);
+        let mut host = RemoteHost::connect(&target, &mut sudo)?;
+        addresses::choose(&mut host, &target, programs)?;
         if let Some(other) = founders.iter().find(|other| other.host.address == host.address) {
             return Err(host.failure(&format!(
                 "it has the address of {}, {}",
@@ -191,11 +198,10 @@ fn check_founders(lab: &DeploymentDir, founders: &[InitialHost], prepared: &[Hos
 }
 
 fn check_hosts(
-    options: &CreateOptions,
     founders: &mut [InitialHost],
     ports: prepare::Ports,
+    programs: &mut ClusterBinaries,
 ) -> Result<(), Failure> {
-    let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
     for founder in founders.iter_mut().filter(|founder| !founder.has_started()) {
         checks::resources(&mut founder.host, checks::NEW_NODE_KIB)?;
     }
@@ -204,7 +210,7 @@ fn check_hosts(
         let is_running = founder.has_started() && founder.host.facts.running.is_some();
         if is_running { &mut running } else { &mut new }.push(&mut founder.host);
     }
-    checks::network(&mut new, &mut running, ports)?;
+    checks::network(&mut new, &mut running, ports, programs)?;
     for founder in founders.iter_mut().filter(|founder| !founder.is_installed) {
         founder.version = programs.stage(&mut founder.host)?.version;
     }

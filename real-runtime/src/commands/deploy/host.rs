@@ -1,7 +1,9 @@
 //! A host with an open session, and the facts about it.
 
 use super::lab::{DeploymentDir, HostSpec, LOST_ADVICE};
-use super::session::{SessionError, SshConfig, SshSession, SudoPassword};
+use super::session::{SessionError, SshSession};
+use super::ssh_config::SshConfig;
+use super::sudo::SudoPassword;
 use super::{POLL_INTERVAL, wait_until};
 use crate::commands::install;
 use crate::commands::output::print_line;
@@ -10,7 +12,6 @@ use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use toml::Table;
 
@@ -45,23 +46,29 @@ pub(super) struct HostFacts {
     pub(super) version: Option<String>,
     /// Whether the installed program or the running one is a release before `c8cb122c`.
     pub(super) is_outdated: bool,
+    /// Whether the installed program has `quorate host-step`.
+    pub(super) has_host_steps: bool,
     /// A node's data directory that is not empty.
     pub(super) data_directory: Option<String>,
 }
 
 pub(super) struct RemoteHost {
     pub(super) session: SshSession,
+    /// Without an address in the [`HostSpec`], this is provisional until `addresses::choose`.
     pub(super) address: Host,
     pub(super) facts: HostFacts,
-    pub(super) has_jump_host: bool,
+    pub(super) ssh: SshConfig,
+    /// The version of the new program, once it has run on the host.
+    pub(super) staged_version: Option<String>,
     /// The node's configuration, unless the host has none, or only the package's default.
     pub(super) config: Option<Table>,
 }
 
 impl RemoteHost {
     pub(super) fn connect(target: &HostSpec, sudo: &mut SudoPassword) -> Result<Self, SessionError> {
-        let session = SshSession::open(&target.destination, sudo)?;
-        Self::inspect(session, target)
+        let ssh = SshConfig::read(&target.destination).map_err(SessionError::Other)?;
+        let session = SshSession::open(&target.destination, &ssh, sudo)?;
+        Self::inspect(session, ssh, target).map_err(SessionError::Other)
     }
 
     /// Connects to a host that is rebooting, once it has started again.
@@ -83,29 +90,22 @@ impl RemoteHost {
         }
     }
 
-    fn inspect(mut session: SshSession, target: &HostSpec) -> Result<Self, SessionError> {
-        let mut read = || {
-            let ssh = SshConfig::read(&target.destination)?;
-            let facts = session.run("inspect the host", &["facts"], &[])?;
-            let facts: HostFacts = toml::from_str(&facts).map_err(|error| {
-                Failure::run(format!(
-                    "{}: cannot inspect the host: {}",
-                    target.destination,
-                    plain(error.message())
-                ))
-            })?;
-            let text = session.run("read its configuration", &["read_beside_config"], &[])?;
-            let config =
-                (!text.is_empty() && !install::is_package_default(&text)).then(|| text.parse::<Table>());
-            let config = config.transpose().map_err(|error| {
-                let (host, path) = (&target.destination, &facts.config_path);
-                Failure::run(format!("{host}: {path} is not valid TOML: {}", plain(error.message())))
-            })?;
-            let address = target.address.clone().map_or_else(|| find_address(&mut session, &ssh), Ok)?;
-            Ok((address, facts, ssh.has_jump_host, config))
-        };
-        let (address, facts, has_jump_host, config) = read().map_err(SessionError::Other)?;
-        Ok(RemoteHost { session, address, facts, has_jump_host, config })
+    fn inspect(mut session: SshSession, ssh: SshConfig, target: &HostSpec) -> Result<Self, Failure> {
+        let name = &target.destination;
+        let facts = session.run("inspect the host", &["facts"], &[])?;
+        let facts: HostFacts = toml::from_str(&facts).map_err(|error| {
+            Failure::run(format!("{name}: cannot inspect the host: {}", plain(error.message())))
+        })?;
+        let text = session.run("read its configuration", &["read_beside_config"], &[])?;
+        let config = (!text.is_empty() && !install::is_package_default(&text)).then(|| text.parse::<Table>());
+        let config = config.transpose().map_err(|error| {
+            let path = &facts.config_path;
+            Failure::run(format!("{name}: {path} is not valid TOML: {}", plain(error.message())))
+        })?;
+        let address = target.address.clone().or_else(|| ssh.host_name().parse().ok());
+        let address =
+            address.or(session.server_address.map(Host::from)).ok_or_else(|| unknown_address(name))?;
+        Ok(RemoteHost { session, address, facts, ssh, staged_version: None, config })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -209,14 +209,6 @@ impl RemoteHost {
     }
 }
 
-/// The host name in the user's SSH configuration, unless that means loopback on the host itself. A node could not
-/// listen there, so it then gets the address that SSH has reached.
-fn find_address(session: &mut SshSession, ssh: &SshConfig) -> Result<Host, Failure> {
-    let resolved = session.run("resolve its name", &["resolve", &ssh.host_name], &[])?;
-    let is_usable = |address: &IpAddr| !address.is_loopback();
-    let named = resolved.trim().parse().ok().filter(is_usable).and_then(|_| ssh.host_name.parse().ok());
-    named.or(session.server_address.filter(is_usable).map(Host::from)).ok_or_else(|| {
-        let name = &session.destination;
-        Failure::usage(format!("{name}: its address for other hosts is unknown; write it as {name}=ADDRESS"))
-    })
+pub(super) fn unknown_address(name: &str) -> Failure {
+    Failure::usage(format!("{name}: its address for other hosts is unknown; write it as {name}=ADDRESS"))
 }

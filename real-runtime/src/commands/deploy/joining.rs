@@ -4,7 +4,8 @@ use super::cluster::{self, DeployedCluster};
 use super::host::RemoteHost;
 use super::lab::{HostReplacement, HostSpec};
 use super::program::ClusterBinaries;
-use super::{BinaryOptions, DeployedClusterArgs, checks, outdated, warn};
+use super::ssh_config::SshConfig;
+use super::{BinaryOptions, DeployedClusterArgs, addresses, checks, outdated, warn};
 use crate::commands::invite;
 use crate::commands::output::print_line;
 use crate::commands::prepare::DEFAULT_PORTS;
@@ -56,7 +57,7 @@ pub(in crate::commands) fn add(AddOptions { existing, host, binaries }: &AddOpti
     let target = lab.complete(host);
     let mut cluster = DeployedCluster::find(lab, existing.access.sudo()?, None)?;
     check_joinable(&cluster)?;
-    let mut host = connect(&mut cluster, &target)?;
+    let mut host = connect(&mut cluster, &target, &mut programs)?;
     cluster.lock_all(Some(&host.address))?;
     outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
     let member =
@@ -96,10 +97,8 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
     let pending = lab.hosts.replacing.clone().filter(|pending| pending.name == old.destination);
     let (name, old) = (old.destination.clone(), lab.complete(old));
     let address = pending.as_ref().and_then(|it| it.address.parse().ok()).or_else(|| old.address.clone());
-    let address: Host = address.map_or_else(
-        || super::session::SshConfig::read(&name)?.host_name.parse().map_err(|_| unknown(&name)),
-        Ok,
-    )?;
+    let address: Host = address
+        .map_or_else(|| SshConfig::read(&name)?.host_name().parse().map_err(|_| unknown(&name)), Ok)?;
     let target =
         new.as_ref().map_or(HostSpec { address: Some(address.clone()), ..old }, |new| lab.complete(new));
     let mut cluster = DeployedCluster::find(lab, existing.access.sudo()?, Some(&address))?;
@@ -124,7 +123,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
              then `quorate members leave {node}`"
         )));
     }
-    let mut host = connect(&mut cluster, &target)?;
+    let mut host = connect(&mut cluster, &target, &mut programs)?;
     cluster.members.retain(|member| member.address != address && member.address != host.address);
     cluster.lock_all(None)?;
     outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
@@ -196,7 +195,11 @@ fn check_joinable(cluster: &DeployedCluster) -> Result<(), Failure> {
 }
 
 /// Connects to the host of the new node, which does not count among the cluster's hosts.
-fn connect(cluster: &mut DeployedCluster, target: &HostSpec) -> Result<RemoteHost, Failure> {
+fn connect(
+    cluster: &mut DeployedCluster,
+    target: &HostSpec,
+    programs: &mut ClusterBinaries,
+) -> Result<RemoteHost, Failure> {
     let is_same = |host: &RemoteHost| {
         host.name() == target.destination || Some(&host.address) == target.address.as_ref()
     };
@@ -204,7 +207,9 @@ fn connect(cluster: &mut DeployedCluster, target: &HostSpec) -> Result<RemoteHos
         return Ok(cluster.hosts.remove(index));
     }
     print_line(&format!("{}: checking the host", target.destination))?;
-    Ok(RemoteHost::connect(target, &mut cluster.sudo)?)
+    let mut host = RemoteHost::connect(target, &mut cluster.sudo)?;
+    addresses::choose(&mut host, target, programs)?;
+    Ok(host)
 }
 
 /// Checks an empty host, and returns the version that it will get.
@@ -215,7 +220,7 @@ fn check_new(
 ) -> Result<String, Failure> {
     checks::resources(host, checks::NEW_NODE_KIB)?;
     let ports = cluster.lab.founders()?.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
-    checks::network(&mut [host], &mut Vec::from_iter(&mut cluster.hosts), ports)?;
+    checks::network(&mut [host], &mut Vec::from_iter(&mut cluster.hosts), ports, programs)?;
     let version = programs.stage(host)?.version;
     if let Some(other) =
         cluster.hosts.iter().find(|it| it.facts.version.as_ref().is_some_and(|it| !it.ends_with(&version)))

@@ -5,16 +5,20 @@
 //! the remaining steps from the state of the hosts, so an interrupted command needs no cleanup. It talks to a node
 //! through that host's own program, so it needs no route to the HTTP API, and works with another version.
 
+mod addresses;
 mod checks;
 mod cluster;
 pub(super) mod create;
 mod host;
+pub(super) mod host_step;
 pub(super) mod joining;
 mod lab;
 mod outdated;
 mod program;
 pub(super) mod rolling;
 mod session;
+mod ssh_config;
+mod sudo;
 
 use super::admin::confirm::ConfirmFlag;
 use super::output::print_line;
@@ -23,10 +27,10 @@ use lab::{DeploymentDir, HostSpec};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::output::write_stderr;
-use session::SudoPassword;
 use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
+use sudo::SudoPassword;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A shorter wait is not reported.

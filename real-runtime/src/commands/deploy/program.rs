@@ -4,10 +4,11 @@ use super::host::RemoteHost;
 use quorate_common::error::Failure;
 use quorate_common::quantity::format_bytes;
 use quorate_common::{text_file, version};
-use sha2::{Digest as _, Sha256};
 use std::env;
-use std::fmt::Write as _;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const BYTES_MAX: u64 = 1 << 30;
 /// The name that `uname` prints, the number in an ELF header, and the name for `ci/dist`.
@@ -53,6 +54,9 @@ impl ClusterBinaries {
     pub(super) fn stage(&mut self, host: &mut RemoteHost) -> Result<StagedBinary, Failure> {
         let is_given = self.is_given;
         let Binary { path, bytes, checksum } = self.find(host)?;
+        if let Some(version) = host.staged_version.clone() {
+            return Ok(StagedBinary { version, checksum: checksum.clone() });
+        }
         let mut version = host.facts.version.clone().unwrap_or_default();
         if host.facts.installed.as_ref() != Some(checksum) {
             // An upgrade also keeps the previous program.
@@ -92,7 +96,13 @@ impl ClusterBinaries {
                 build_command(&host.facts.processor)
             )));
         }
+        host.staged_version = Some(version.to_owned());
         Ok(StagedBinary { version: version.to_owned(), checksum: checksum.clone() })
+    }
+
+    /// Copies the binary to `host` unless its installed program has `quorate host-step`.
+    pub(super) fn provide_host_steps(&mut self, host: &mut RemoteHost) -> Result<(), Failure> {
+        if host.facts.has_host_steps { Ok(()) } else { self.stage(host).map(drop) }
     }
 
     fn find(&mut self, host: &RemoteHost) -> Result<&Binary, Failure> {
@@ -121,13 +131,20 @@ impl ClusterBinaries {
         };
         if self.loaded.iter().all(|binary| binary.path != *path) {
             let bytes = text_file::read_bytes(path, BYTES_MAX).map_err(|error| unreadable(path, &error))?;
-            let checksum = Sha256::digest(&bytes).iter().fold(String::new(), |mut text, byte| {
-                write!(text, "{byte:02x}").expect("writing to a String cannot fail");
-                text
-            });
+            let checksum = checksum(path).map_err(|error| unreadable(path, &error))?;
             self.loaded.push(Binary { path: path.clone(), bytes, checksum });
         }
         Ok(self.loaded.iter().find(|binary| binary.path == *path).expect("the binary is loaded"))
+    }
+}
+
+/// The result of `checksum` in `remote.sh`: the CRC and the size that POSIX defines for `cksum`.
+fn checksum(path: &Path) -> io::Result<String> {
+    let output = Command::new("cksum").stdin(File::open(path)?).output();
+    let output = output.map_err(|error| io::Error::other(format!("cannot run cksum: {error}")))?;
+    match String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>()[..] {
+        [crc, bytes, ..] => Ok(format!("{crc} {bytes}")),
+        _ => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
     }
 }
 
@@ -150,7 +167,7 @@ fn build_command(processor: &str) -> String {
     }
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+fn unreadable(path: &Path, error: &io::Error) -> Failure {
     Failure::usage(format!("cannot read the binary {}: {error}", path.display()))
 }
 

@@ -4,11 +4,14 @@
 #
 # A step runs to its end even if the connection is lost, and can be repeated. Secrets arrive only on standard input,
 # and are kept only in `work`, which is in memory.
+#
+# Use only POSIX utilities, `sync` and the programs of systemd. Put anything else into host_step.rs.
 
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
 unset QUORATE_CONNECTION
 umask 077
 work=/run/quorate-deploy
+locks=/run/quorate-deploy.locks
 state=/var/lib/quorate
 
 unit() {
@@ -29,11 +32,31 @@ locate() {
 
 as_service() {
     user=$(unit User)
-    runuser -u "${user:-root}" -- "$@"
+    systemd-run --quiet --scope --uid "${user:-root}" -- "$@"
+}
+
+# Creates a directory for a user, with a mode.
+make_directory() {
+    mkdir -p "$3"
+    chown "$(id -u "$1"):$(id -g "$1")" "$3"
+    chmod "$2" "$3"
 }
 
 checksum() {
-    sha256sum <"$1" | cut -d ' ' -f 1
+    cksum <"$1" | awk '{ print $1, $2 }'
+}
+
+has_host_steps() {
+    "$1" host-step --help >/dev/null 2>&1
+}
+
+# Becomes `quorate host-step`, of the new program or else of the installed one.
+host_step() {
+    for file in "$staged" "$program"; do
+        if has_host_steps "$file"; then exec "$file" host-step "$@"; fi
+    done
+    echo "the program of --binary is older than this one; run the command with that program" >&2
+    exit 1
 }
 
 free_kib() {
@@ -57,6 +80,7 @@ facts() {
     [ ! -e "$state-joining" ] || echo "is_joining = true"
     [ ! -f "$program" ] || echo "installed = '$(checksum "$program")'"
     [ ! -f "$program" ] || echo "version = '$("$program" --version)'"
+    ! has_host_steps "$program" || echo "has_host_steps = true"
     pid=$(unit MainPID)
     [ "$pid" = 0 ] || echo "running = '$(checksum "/proc/$pid/exe")'"
     # The releases before c8cb122c do not know this command.
@@ -68,8 +92,8 @@ facts() {
     done
 }
 
-time_ms() {
-    date +%s%3N
+time_s() {
+    date +%s
 }
 
 # Prints a file of the configuration's directory, or nothing.
@@ -78,39 +102,27 @@ read_beside_config() {
     [ ! -e "$file" ] || cat "$file"
 }
 
-resolve() {
-    getent ahosts "$1" | awk 'NR == 1 { print $1 }'
-}
-
 # Prints the contents of the standalone node that the package has started, as JSON.
 default_node_contents() {
-    [ -n "$(find "$state" -maxdepth 1 -type f 2>/dev/null)" ] || return 0
+    [ -n "$(find "$state" ! -path "$state" -prune -type f 2>/dev/null)" ] || return 0
     if [ "$(unit MainPID)" = 0 ]; then set -- --data "$state"; else set -- --config "$config"; fi
     { "$program" backup --json "$@" - >/dev/null; } 2>&1 | tail -n 1
 }
 
-# Listens on the given addresses in place of a node, for at most two minutes.
+# Listens on the given addresses in place of a node, until `stop_listening`.
 listen() {
-    count=$#
-    for address; do set -- "$@" --listen "$address" && shift; done
-    : >"$work/ports"
-    SYSTEMD_LOG_TARGET=console timeout 120 systemd-socket-activate --accept "$@" true </dev/null >>"$work/ports" 2>&1 9>&- &
+    mkfifo "$work/ports"
+    host_step listen "$@" </dev/null >"$work/ports" 2>&1 &
     echo $! >"$work/listener"
-    until [ "$(grep -c '^Listening on' "$work/ports")" = "$count" ]; do
-        if grep -m 1 -v '^Listening on' "$work/ports" >&2; then return 1; fi
-        sleep 0.05
-    done
+    read -r answer <"$work/ports"
+    rm "$work/ports"
+    [ "$answer" = listening ] || { echo "$answer" >&2 && return 1; }
 }
 
 stop_listening() {
     [ -e "$work/listener" ] || return 0
     kill "$(cat "$work/listener")" 2>/dev/null || true
     rm "$work/listener"
-}
-
-connect() {
-    # shellcheck disable=SC2016
-    timeout 5 bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2"
 }
 
 # Stores standard input as the new program, and prints its version.
@@ -140,13 +152,12 @@ activate_staged() {
 
 # Installs the program, the user and the units, except those that the package has installed.
 install_service() {
-    getent passwd quorate >/dev/null ||
-        useradd --system --user-group --home-dir "$state" --shell /usr/sbin/nologin quorate
-    install -d -o quorate -g quorate -m 700 "$state"
-    install -d -o quorate -g quorate -m 750 /etc/quorate
+    id quorate >/dev/null 2>&1 || systemd-sysusers --inline "u quorate - - $state"
+    make_directory quorate 700 "$state"
+    make_directory quorate 750 /etc/quorate
     activate_staged
     for file in "$work"/units/*; do
-        systemctl cat "$(basename "$file")" >/dev/null 2>&1 || install -m 644 "$file" /etc/systemd/system/
+        systemctl cat "${file##*/}" >/dev/null 2>&1 || (umask 022 && cat "$file" >"/etc/systemd/system/${file##*/}")
     done
     systemctl daemon-reload
 }
@@ -161,7 +172,7 @@ install_node() {
 # Prints the last problems of the service.
 print_log() {
     journalctl --unit quorate --since -2min --output cat --no-pager |
-        grep -v '  INFO \|  WARN \|^St\|^Failed to start\|^listening \|^dashboard \|^cluster ready\|Deactivated\|Consumed' |
+        grep -E -v '  INFO |  WARN |^St|^Failed to start|^listening |^dashboard |^cluster ready|Deactivated|Consumed' |
         tail -n 3
     echo "(see 'sudo journalctl --unit quorate' there)"
 }
@@ -208,10 +219,10 @@ admin() {
 }
 
 take_backup() {
-    [ -d "$state-backups" ] || install -d -o "$(unit User)" -m 700 "$state-backups"
+    [ -d "$state-backups" ] || make_directory "$(unit User)" 700 "$state-backups"
     # The daily backups' copy of the archive is updated, which needs little space. No other copy is begun.
     archive=
-    if [ -n "$(find "$state-backups" -maxdepth 1 -name 'archive-*.db')" ]; then
+    if ls "$state-backups"/archive-*.db >/dev/null 2>&1; then
         archive=--archive
     elif "$program" backup --help | grep -q -e --no-archive; then
         archive=--no-archive
@@ -220,8 +231,9 @@ take_backup() {
     echo "$state-backups/$1"
 }
 
+# After a failed backup, `systemctl start` would wait an hour for the scheduled retry.
 run_backup_service() {
-    systemctl start quorate-backup 2>/dev/null ||
+    systemctl restart quorate-backup 2>/dev/null ||
         { journalctl --unit quorate-backup --lines 5 --output cat --no-pager >&2 && return 1; }
 }
 
@@ -257,14 +269,36 @@ clean_up() {
     rm -rf "$work" "$staged" "$staged.failed"
 }
 
-# Each request is a line with the size of its input and a command, followed by the input.
+# Each run registers its process ID, and has the lock if no other registered process exists.
+lock() {
+    mkdir -p "$locks"
+    : >"$locks/$$"
+    for other in "$locks"/*; do
+        if [ "$other" != "$locks/$$" ] && kill -0 "${other##*/}" 2>/dev/null; then
+            rm "$locks/$$"
+            return 1
+        fi
+    done
+}
+
+refuse() {
+    echo "quorate-refused $1"
+    exit
+}
+
+# Each request is a line with the size of its input and a command, followed by the input. Each result is a line with
+# the exit status and the sizes of the output and the errors, followed by both.
 serve() {
-    [ -d /run/systemd/system ] || { echo "quorate-refused it does not run systemd" && exit; }
-    exec 9>/run/quorate-deploy.lock
-    flock -w 10 9 || { echo quorate-locked && exit; }
-    clean_up
-    trap clean_up EXIT
+    [ -d /run/systemd/system ] || refuse "it does not run systemd"
+    attempts=10
+    until lock; do
+        [ $((attempts -= 1)) != 0 ] ||
+            refuse "another run is changing this host, or two names mean the same host; try again when it has ended"
+        sleep 1
+    done
+    trap 'clean_up; rm "$locks/$$"' EXIT
     trap 'exit 1' HUP INT PIPE TERM
+    clean_up
     mkdir "$work"
     echo quorate-ready
     while read -r bytes request; do
@@ -277,7 +311,8 @@ serve() {
             echo $? >"$work/status"
             cat >/dev/null
         }
-        echo "quorate-result $(cat "$work/status") $(base64 -w 0 "$work/output") $(base64 -w 0 "$work/errors")"
+        echo "quorate-result $(cat "$work/status") $(wc -c <"$work/output") $(wc -c <"$work/errors")"
+        cat "$work/output" "$work/errors"
     done
 }
 
