@@ -1,14 +1,27 @@
 """The promises of docs/guide/sensors.md, for both reference sensors."""
 
+import itertools
+import json
 import socket
+import subprocess
+import tempfile
 import time
 import unittest
 from pathlib import Path
 
 from checker import violations
-from harness import INTERPRETERS, TIMEOUT_S, Lab, Sensor, end_measurements, wait_for_readings, wait_until
+from harness import (
+    EXAMPLES,
+    INTERPRETERS,
+    TIMEOUT_S,
+    Lab,
+    Sensor,
+    end_measurements,
+    wait_for_readings,
+    wait_until,
+)
 
-CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable", "failing"]
+CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable", "failing", "mark"]
 
 
 class Sensors(unittest.TestCase):
@@ -59,6 +72,43 @@ class Sensors(unittest.TestCase):
         for sensor in self.start("portless", brokers=["127.0.0.1"]):
             sensor.expect_exit(1)
             self.assertTrue(sensor.logged("as HOST:PORT"))
+
+    def test_a_faulty_settings_file_is_explained_in_one_line(self) -> None:
+        valid = {"name": "a", "password": "b", "brokers": ["127.0.0.1:1"], "ca_file": None}
+        cases = [
+            (None, "cannot read sensor.json"),
+            ('{"name": "a" ', "not valid JSON"),
+            ("[]", "in braces"),
+            (json.dumps({"name": "a"}), '"password" is missing'),
+            (json.dumps(valid | {"password": 1234}), '"password" must be'),
+            (json.dumps(valid | {"name": "a/#"}), '"name" must be'),
+            (json.dumps(valid | {"brokers": "127.0.0.1:1"}), '"brokers" must be'),
+            (json.dumps(valid | {"brokers": ["127.0.0.1:88830"]}), "as HOST:PORT"),
+            (json.dumps(valid | {"interval_s": "5"}), '"interval_s" must be'),
+            (json.dumps(valid | {"timeout_s": 0.5}), '"timeout_s" must be'),
+            (json.dumps(valid | {"ca_file": "absent.crt"}), "absent.crt"),
+            (json.dumps(valid | {"ca_file": "sensor.json"}), "cannot use the certificate"),
+        ]
+        for (kind, interpreter), (text, message) in itertools.product(INTERPRETERS.items(), cases):
+            with self.subTest(kind, text=text), tempfile.TemporaryDirectory() as folder:
+                if text is not None:
+                    Path(folder, "sensor.json").write_text(text)
+                command = [interpreter, EXAMPLES / f"{kind}_sensor.py", "sensor.json"]
+                result = subprocess.run(
+                    command, cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S
+                )
+                lines = (result.stdout + result.stderr).splitlines()
+                self.assertEqual((result.returncode, len(lines)), (1, 1), lines)
+                self.assertIn(message, lines[0])
+
+    def test_a_byte_order_mark_is_accepted_and_a_misspelled_setting_is_named(self) -> None:
+        for sensor in self.start("mark"):
+            sensor.kill()
+            path = sensor.log.with_name("sensor.json")
+            path.write_text(json.dumps(json.loads(path.read_text()) | {"intervall_s": 1}), "utf-8-sig")
+            sensor.start()
+            sensor.wait_for("^connected to")
+            self.assertTrue(sensor.logged('unknown setting "intervall_s"'))
 
     def test_an_ipv6_address_in_brackets_is_reached(self) -> None:
         for kind in INTERPRETERS:

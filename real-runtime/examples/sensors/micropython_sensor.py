@@ -27,6 +27,16 @@ REFUSALS = {3: "server unavailable", 4: "wrong user name or password", 5: "not a
 TLS_ALERT = b"\x15\x03"
 # Some boards count time from the year 2000.
 EPOCH_MS = 946_684_800_000 if time.gmtime(0)[0] == 2000 else 0
+# The test and the description of each setting. The first four are required.
+SETTINGS = [
+    ("name", lambda it: type(it) is str and it and not set(it) & set("+#"), "a text without + and #"),
+    ("password", lambda it: type(it) is str, "a text in quotes"),
+    ("brokers", lambda it: type(it) is list, 'a list, such as ["192.0.2.1:8883"]'),
+    ("ca_file", lambda it: it is None or type(it) is str, "a file name in quotes, or null"),
+    ("interval_s", lambda it: type(it) in (int, float) and it >= 0, "a number of seconds"),
+    ("timeout_s", lambda it: type(it) is int and 0 < it < 65536, "a whole number from 1 to 65535"),
+    ("buffer_max", lambda it: type(it) is int and it > 0, "a whole number above 0"),
+]
 
 
 def measure() -> dict[str, float]:
@@ -209,16 +219,47 @@ def random_int(size_bytes: int) -> int:
     return int.from_bytes(os.urandom(size_bytes), "big")
 
 
+def read_settings(path: str, brokers: list[str]) -> dict:
+    """Raises a ValueError that explains the fault. Any `brokers` replace those of the file."""
+    try:
+        with open(path, "rb") as file:
+            # Some editors begin a file with a byte order mark.
+            settings = json.loads(file.read().lstrip(b"\xef\xbb\xbf"))
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {error}; `quorate add-sensor` writes that file") from None
+    except ValueError as error:
+        raise ValueError(f"{path} is not valid JSON: {error}") from None
+    if type(settings) is not dict:
+        raise ValueError(f"{path} must have its settings in braces")
+    if brokers:
+        settings["brokers"] = brokers
+    for index, (key, is_valid, description) in enumerate(SETTINGS):
+        if key not in settings and index < 4:
+            raise ValueError(f'{path}: "{key}" is missing')
+        if key in settings and not is_valid(settings[key]):
+            raise ValueError(f'{path}: "{key}" must be {description}')
+    for key in set(settings) - {key for key, _, _ in SETTINGS}:
+        print(f'{path}: ignoring the unknown setting "{key}"')
+    ports = [str(broker).split(":")[-1] if ":" in str(broker) else "" for broker in settings["brokers"]]
+    if not ports or not all(port.isdigit() and int(port) < 65536 for port in ports):
+        raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {settings['brokers']}")
+    return settings
+
+
 def main(path: str = "sensor.json", *brokers: str) -> None:
-    with open(path) as file:
-        settings = json.load(file)
-    addresses = list(brokers or settings["brokers"])
-    if not addresses or not all(":" in one and one.split(":")[-1].isdigit() for one in addresses):
-        raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {addresses}")
-    sensor = Sensor(settings)
+    try:
+        settings = read_settings(path, list(brokers))
+    except ValueError as error:
+        print(error)
+        sys.exit(1)
+    try:
+        sensor = Sensor(settings)
+    except (OSError, ValueError) as error:
+        print(f"cannot use the certificate {settings['ca_file']}: {error}")
+        sys.exit(1)
 
     async def run() -> None:
-        await asyncio.gather(sensor.sample(), sensor.deliver(addresses))
+        await asyncio.gather(sensor.sample(), sensor.deliver(settings["brokers"]))
 
     asyncio.run(run())
 

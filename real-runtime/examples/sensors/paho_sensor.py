@@ -18,6 +18,16 @@ from paho.mqtt.client import Client, error_string
 from paho.mqtt.enums import CallbackAPIVersion
 
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.25, 15
+# The test and the description of each setting. The first four are required.
+SETTINGS = [
+    ("name", lambda it: type(it) is str and it and not set(it) & set("+#"), "a text without + and #"),
+    ("password", lambda it: type(it) is str, "a text in quotes"),
+    ("brokers", lambda it: type(it) is list, 'a list, such as ["192.0.2.1:8883"]'),
+    ("ca_file", lambda it: it is None or type(it) is str, "a file name in quotes, or null"),
+    ("interval_s", lambda it: type(it) in (int, float) and it >= 0, "a number of seconds"),
+    ("timeout_s", lambda it: type(it) is int and 0 < it < 65536, "a whole number from 1 to 65535"),
+    ("buffer_max", lambda it: type(it) is int and it > 0, "a whole number above 0"),
+]
 
 
 def measure() -> dict[str, float]:
@@ -136,15 +146,43 @@ def find(name: str, beside: str) -> str:
     return name if os.path.exists(name) else os.path.join(os.path.dirname(beside), name)
 
 
+def read_settings(path: str, brokers: list[str]) -> dict:
+    """Raises a ValueError that explains the fault. Any `brokers` replace those of the file."""
+    try:
+        with open(path, "rb") as file:
+            settings = json.load(file)  # Detects the encoding, and skips a byte order mark.
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {error}; `quorate add-sensor` writes that file") from None
+    except ValueError as error:
+        raise ValueError(f"{path} is not valid JSON: {error}") from None
+    if type(settings) is not dict:
+        raise ValueError(f"{path} must have its settings in braces")
+    if brokers:
+        settings["brokers"] = brokers
+    for index, (key, is_valid, description) in enumerate(SETTINGS):
+        if key not in settings and index < 4:
+            raise ValueError(f'{path}: "{key}" is missing')
+        if key in settings and not is_valid(settings[key]):
+            raise ValueError(f'{path}: "{key}" must be {description}')
+    for key in set(settings) - {key for key, _, _ in SETTINGS}:
+        log(f'{path}: ignoring the unknown setting "{key}"')
+    ports = [str(broker).split(":")[-1] if ":" in str(broker) else "" for broker in settings["brokers"]]
+    if not ports or not all(port.isdigit() and int(port) < 65536 for port in ports):
+        raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {settings['brokers']}")
+    return settings
+
+
 def main(path: str = find("sensor.json", __file__), *brokers: str) -> None:
-    with open(path) as file:
-        settings = json.load(file)
+    try:
+        settings = read_settings(path, list(brokers))
+    except ValueError as error:
+        sys.exit(str(error))
     if settings["ca_file"] is not None:
         settings["ca_file"] = find(settings["ca_file"], path)
-    addresses = list(brokers or settings["brokers"])
-    if not addresses or not all(":" in one and one.split(":")[-1].isdigit() for one in addresses):
-        sys.exit(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {addresses}")
-    sensor = Sensor(settings)
+    try:
+        sensor = Sensor(settings)
+    except OSError as error:
+        sys.exit(f"cannot use the certificate {settings['ca_file']}: {error}")
 
     def stop(number: int, _frame: object) -> None:
         signal.signal(number, signal.SIG_DFL)  # A second signal exits without emptying the buffer.
@@ -154,7 +192,7 @@ def main(path: str = find("sensor.json", __file__), *brokers: str) -> None:
     signal.signal(signal.SIGTERM, stop)
     sampler = threading.Thread(target=sensor.sample, daemon=True)
     sampler.start()
-    sensor.deliver(addresses)
+    sensor.deliver(settings["brokers"])
     sampler.join()  # Lets the thread print its exception.
     sys.exit(0 if sensor.stopping.is_set() else 1)
 

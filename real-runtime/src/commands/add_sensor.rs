@@ -156,10 +156,14 @@ fn read_settings(folder: &Path, name: &str) -> Result<Map<String, Value>, Failur
     };
     let is_temporary = |entry: &DirEntry| text_file::is_temporary(&entry.file_name(), SETTINGS_FILE);
     match text_file::read(&folder.join(SETTINGS_FILE), 1 << 20) {
-        Ok(text) => serde_json::from_str(&text)
-            .ok()
-            .filter(|it: &Map<_, _>| it.get("name") == Some(&json!(name)))
-            .ok_or_else(taken),
+        Ok(text) => match serde_json::from_str::<Map<_, _>>(&text) {
+            Ok(settings) if settings.get("name") == Some(&json!(name)) => Ok(settings),
+            Ok(_) => Err(taken()),
+            Err(error) => Err(Failure::run(format!(
+                "{} is not valid JSON: {error}; correct it, and repeat the command",
+                folder.join(SETTINGS_FILE).display()
+            ))),
+        },
         Err(error)
             if error.kind() == ErrorKind::NotFound
                 && fs::read_dir(folder)
