@@ -115,17 +115,23 @@ pub(super) fn check_directory(folder: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Silently writes a cluster with the default settings and no users, or a standalone node for one address. It keeps
-/// an existing CA, and replaces all other files.
+/// The configurations of a cluster with the default settings, or of a standalone node for one address.
 #[cfg(not(madsim))]
-pub(super) fn create_default(folder: &Path, addresses: &[Host]) -> Result<(), Failure> {
+pub(super) fn default_configurations(addresses: &[Host]) -> Vec<String> {
     let architecture =
         if addresses.len() == 1 { ArchitectureOption::Centralized } else { ArchitectureOption::default() };
-    let replicas =
-        check_architecture(architecture, addresses, None)?.unwrap_or(ClusterOptions::DEFAULT_REPLICAS);
-    let texts =
-        (1..=addresses.len()).map(|number| configuration(addresses, number, architecture, replicas, RULES));
-    write_nodes(folder, addresses, texts.collect(), &[("passwords".to_owned(), String::new())], |_| Ok(()))
+    let replicas = replica_count::default_for(addresses.len());
+    Vec::from_iter(
+        (1..=addresses.len()).map(|number| configuration(addresses, number, architecture, replicas, RULES)),
+    )
+}
+
+/// Silently writes the [`default_configurations`], without users. It keeps an existing CA, and replaces all other
+/// files.
+#[cfg(not(madsim))]
+pub(super) fn create_default(folder: &Path, addresses: &[Host]) -> Result<(), Failure> {
+    let passwords = [("passwords".to_owned(), String::new())];
+    write_nodes(folder, addresses, default_configurations(addresses), &passwords, |_| Ok(()))
 }
 
 /// Generates the node directories.

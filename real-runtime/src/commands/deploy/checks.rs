@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 const CLOCK_DIFFERENCE_S_MAX: u64 = 10;
 /// A host with 512 MiB reports somewhat less.
 const MEMORY_KIB_MIN: u64 = 400 << 10;
-/// The free space for a new node, of which the archive leaves half, and for the restart of an existing one.
+/// The free space for a new node, and for the restart of an existing one.
 pub(super) const NEW_NODE_KIB: u64 = 2 << 20;
 pub(super) const RESTART_KIB: u64 = 256 << 10;
 

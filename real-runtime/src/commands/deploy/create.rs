@@ -6,7 +6,7 @@
 use super::host::RemoteHost;
 use super::lab::{DeploymentDir, HostSpec};
 use super::program::ClusterBinaries;
-use super::{BinaryOptions, SudoOptions, addresses, checks, wait_until};
+use super::{BinaryOptions, SudoOptions, addresses, checks, plan, wait_until};
 use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
@@ -16,7 +16,7 @@ use broker_core::internal::archive::can_record;
 use clap::Args;
 use quorate_common::address::Host;
 use quorate_common::admin_types::archive::{ArchiveStatus, ReadingsDeleted};
-use quorate_common::config::replica_count;
+use quorate_common::config::{Config, ConfigSource};
 use quorate_common::duration;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
@@ -95,7 +95,12 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
     check_hosts(&mut founders, ports, &mut programs)?;
     if !founders.iter().all(InitialHost::has_started) {
-        print_line(&plan(options, &lab, &founders))?;
+        let path = lab.founder_directory(1).join("quorate.toml");
+        let source = match lab.is_prepared() {
+            true => ConfigSource::read(&path)?,
+            false => ConfigSource::from_text(&path, prepare::default_configurations(&addresses).remove(0)),
+        };
+        print_line(&describe(options, &lab, &source.for_admin_command().parse()?, &founders))?;
         options.confirmation.ask(&format!("set up {}", counted(founders.len() as u64, "host")))?;
     }
 
@@ -217,7 +222,12 @@ fn check_hosts(
     Ok(())
 }
 
-fn plan(options: &CreateOptions, lab: &DeploymentDir, founders: &[InitialHost]) -> String {
+fn describe(
+    options: &CreateOptions,
+    lab: &DeploymentDir,
+    config: &Config,
+    founders: &[InitialHost],
+) -> String {
     let row = |founder: &InitialHost| {
         let (host, facts) = (&founder.host, &founder.host.facts);
         let action = match (founder.is_installed, founder.has_started()) {
@@ -234,27 +244,9 @@ fn plan(options: &CreateOptions, lab: &DeploymentDir, founders: &[InitialHost]) 
             format!("{action} {}", founder.version),
         ]
     };
-    let budget = founders.iter().map(|founder| founder.host.facts.data_free_kib).min().unwrap_or(0) << 9;
-    let copies = if founders.len() == 1 { "one copy" } else { "three copies" };
-    let tolerance = match replica_count::choose(founders.len(), None) {
-        _ if lab.is_prepared() => format!("as configured in {}", lab.folder.display()),
-        Ok(replicas @ 2..) => replica_count::fault_tolerance(replicas.into()),
-        _ => "a single node tolerates no failure".to_owned(),
-    };
     let topics = if options.archive == "#" { "all topics" } else { &options.archive };
-    let settings = fields([
-        ("nodes", tolerance),
-        ("security", format!("TLS and passwords, with the CA in {}", lab.folder.join("certs").display())),
-        ("archive", format!("{topics}, kept {}", retention::describe(options.keep))),
-        (
-            "",
-            format!(
-                "{copies} in /var/lib/quorate, up to half of the free disk space ({})",
-                format_bytes(budget)
-            ),
-        ),
-        ("backups", "daily on each host, in /var/lib/quorate-backups".to_owned()),
-    ]);
+    let archive = format!("{topics}, kept {}", retention::describe(options.keep));
+    let settings = plan::settings(config, &lab.folder.join("certs"), &archive);
     format!(
         "\n{}\n{settings}",
         table(["host", "address", "memory", "free disk", "action"], founders.iter().map(row))

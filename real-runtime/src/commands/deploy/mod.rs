@@ -14,6 +14,7 @@ pub(super) mod host_step;
 pub(super) mod joining;
 mod lab;
 mod outdated;
+mod plan;
 mod program;
 pub(super) mod rolling;
 mod session;
