@@ -11,6 +11,7 @@ import urllib.request
 from pathlib import Path
 
 from machines import (
+    HOSTS,
     as_root,
     boot,
     commands,
@@ -26,7 +27,6 @@ from machines import (
 
 PASSWORD = "--sudo-password-file ../sudo-password"
 DEPLOY = f"quorate deploy lab lab-1 lab-2 lab-3 --yes {PASSWORD}"
-HOSTS = (1, 2, 3)
 
 
 def boot_lab() -> None:

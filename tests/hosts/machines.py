@@ -6,8 +6,9 @@ import re
 import shlex
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,10 @@ TOP = Path(__file__).resolve().parents[2]
 # A line with which a command announces a step.
 STEP = re.compile(r"(lab-\d|192\.0\.2\.\d): |creating |starting |sending ")
 BEGAN = time.monotonic()
+SENSORS = 20
+HOSTS = (1, 2, 3)
+ADDRESSES = [f"192.0.2.{host}" for host in HOSTS]
+CONNECTION = "--connection lab/connection.toml"
 
 
 def report(text: str) -> None:
@@ -79,6 +84,31 @@ def wait_until(goal: str, is_reached: Callable[[], object], seconds: float = 120
     while not is_reached():
         assert time.monotonic() < deadline, f"timed out until {goal}"
         time.sleep(0.25)
+
+
+def add_users(program: str) -> None:
+    """Adds a user for each sensor of the fleet."""
+    Path("users.csv").write_text("user\n" + "".join(f"sensor-{number}\n" for number in range(SENSORS)))
+    succeed(f"{program} users {CONNECTION} import users.csv --yes")
+
+
+@contextmanager
+def fleet() -> Generator[None]:
+    """Runs the reference sensors. In the end they deliver their buffers, and count their readings in sent.json."""
+    arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
+    sensors = subprocess.Popen(
+        ["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL
+    )
+    yield
+    sensors.terminate()
+    assert sensors.wait(120) == 0
+
+
+def check_archive() -> None:
+    """Checks that all copies of the archive have every reading of the fleet."""
+    urls = " ".join(f"https://{address}:9883" for address in ADDRESSES)
+    check = f"python {TOP}/tests/sensors/check_archive.py users-passwords.csv sent.json {urls}"
+    report(succeed(f"env SSL_CERT_FILE=lab/certs/ca.crt {check}").strip())
 
 
 def refuse(line: str, message: str, *hosts: int) -> None:

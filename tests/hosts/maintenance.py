@@ -11,11 +11,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from machines import (
+    ADDRESSES,
+    CONNECTION,
+    HOSTS,
+    SENSORS,
     TOP,
+    add_users,
     as_root,
     boot,
+    check_archive,
     commands,
     destroy,
+    fleet,
     interrupt_each_step,
     query,
     refuse,
@@ -25,10 +32,6 @@ from machines import (
     wait_until,
 )
 
-SENSORS = 20
-HOSTS = (1, 2, 3)
-ADDRESSES = [f"192.0.2.{host}" for host in HOSTS]
-CONNECTION = "--connection lab/connection.toml"
 RULES = """acl = [
     { access = "allow", action = "all", filter = "lab/%u/#" },
     { access = "allow", action = "subscribe", filter = "lab/#", user = "sensor-0" },
@@ -48,10 +51,9 @@ def install_by_hand(old: str) -> None:
     for host in HOSTS:
         succeed(f"scp -qr lab/node-{host} lab-{host}:")
         succeed(f"ssh lab-{host} 'sudo quorate install node-{host} && sudo systemctl restart quorate'")
-    Path("users.csv").write_text("user\n" + "".join(f"sensor-{number}\n" for number in range(SENSORS)))
     change = f"{old} limits {CONNECTION} unset bytes_per_second_max"
     wait_until("the cluster accepts settings", lambda: run(change).returncode == 0)
-    succeed(f"{old} users {CONNECTION} import users.csv --yes")
+    add_users(old)
     succeed(f"{old} recorder {CONNECTION} lab/+/reading old.db --setup-only")
 
 
@@ -83,13 +85,8 @@ def upgrade() -> None:
     print(succeed(f"quorate members --wide {CONNECTION}"))
 
 
-def main() -> None:
-    install_by_hand(os.environ["OUTDATED"] + "/quorate")
+def maintain() -> None:
     recorder = subprocess.Popen(shlex.split("quorate recorder old.db"), stderr=subprocess.DEVNULL)
-    arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
-    fleet = subprocess.Popen(
-        ["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL
-    )
     wait_until("the sensors send", lambda: recorded_since("1d") > SENSORS)
     upgrade_to_release(os.environ["RELEASED"] + "/quorate")
     upgrade()
@@ -111,11 +108,12 @@ def main() -> None:
     boot(1, 4)
     interrupt_each_step("quorate replace-host lab 192.0.2.1 --yes")
 
-    fleet.terminate()
-    assert fleet.wait(60) == 0
-    urls = " ".join(f"https://{address}:9883" for address in ADDRESSES)
-    check = f"python {TOP}/tests/sensors/check_archive.py users-passwords.csv sent.json {urls}"
-    report(succeed(f"env SSL_CERT_FILE=lab/certs/ca.crt {check}").strip())
+
+def main() -> None:
+    install_by_hand(os.environ["OUTDATED"] + "/quorate")
+    with fleet():
+        maintain()
+    check_archive()
 
     shutil.rmtree("lab")
     subprocess.run(

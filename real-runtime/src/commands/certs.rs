@@ -56,5 +56,13 @@ pub(super) fn execute(options: &CertsOptions) -> Result<(), Failure> {
     let only_revokes = options.revoke && !options.new_key;
     let result = if only_revokes { revoke(&args, &print_line) } else { issue(&args, &print_line) };
     // A failed command may have changed some of the files.
-    result.and(copies.update())
+    result.and(copies.update(print_line))
+}
+
+/// Silently issues a certificate for the comma-separated `names`, and updates its copies in the node directories.
+#[cfg(not(madsim))]
+pub(super) fn issue_for_node(folder: &std::path::Path, names: String) -> Result<(), Failure> {
+    let args = CertsArgs::new(folder, vec![names]);
+    let copies = NodeCertificateCopies::find(&args);
+    issue(&args, &|_| Ok(())).and(copies.update(|_| Ok(())))
 }

@@ -85,6 +85,12 @@ pub(super) fn remove_host(folder: &Path, host: &quorate_common::address::Host) -
     edit_urls(folder, |urls| urls.retain(|url| !url.as_str().is_some_and(is_at_host)))
 }
 
+/// Replaces the URLs of the connection file in `folder` with those of these monitoring `addresses`.
+#[cfg(not(madsim))]
+pub(super) fn set_nodes(folder: &Path, addresses: &[Address]) -> Result<(), Failure> {
+    edit_urls(folder, |urls| *urls = addresses.iter().map(url).collect())
+}
+
 fn edit_urls(folder: &Path, edit: impl FnOnce(&mut toml_edit::Array)) -> Result<(), Failure> {
     let path = folder.join(FILE_NAME);
     if !path.exists() {

@@ -117,12 +117,29 @@ fn check(options: &BackupOptions, path: &Path) -> Result<(), Failure> {
         notes.push(if options.no_archive || is_standard_stream(path) {
             "The readings of the archive are in a second file, which was not verified.".to_owned()
         } else {
-            archive_copy::verify(&archive_copy::path_beside(path, &policy)).map_err(|error| {
-                Failure::run(format!("{} is intact, but not its archive: {error}", path.display()))
-            })?
+            verify_archive(path, &archive_copy::path_beside(path, &policy))?
         });
     }
     print_line(&report::render(options.format, &format!("verified {}", path.display()), &summary, notes))
+}
+
+fn verify_archive(backup: &Path, copy: &Path) -> Result<String, Failure> {
+    archive_copy::verify(copy).map_err(|error| {
+        Failure::run(format!("{} is intact, but not its archive: {error}", backup.display()))
+    })
+}
+
+/// Verifies the backup at `path`. If its cluster had an archive, also returns the path of the copy, which is verified
+/// `with_archive`.
+#[cfg(not(madsim))]
+pub(super) fn verify_for_restore(
+    path: &Path,
+    with_archive: bool,
+) -> Result<(Summary, Option<PathBuf>), Failure> {
+    let summary = verify(path)?;
+    let copy = archive::policy_in(&summary.settings).map(|policy| archive_copy::path_beside(path, &policy));
+    copy.iter().filter(|_| with_archive).try_for_each(|copy| verify_archive(path, copy).map(drop))?;
+    Ok((summary, copy))
 }
 
 /// Writes a backup to `path`, updates the copy of the archive, and deletes the backups beyond `--keep`.

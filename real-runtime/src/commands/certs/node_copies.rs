@@ -1,7 +1,6 @@
 //! Keeps the certificates in the node directories of `quorate prepare` current. Deploying a directory with
 //! stale copies would undo a renewal or a revocation.
 
-use crate::commands::output::print_line;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::certs::CertsArgs;
@@ -35,7 +34,7 @@ impl NodeCertificateCopies {
     }
 
     /// Rewrites the copies that differ from their originals.
-    pub(super) fn update(&self) -> Result<(), Failure> {
+    pub(super) fn update(&self, report: fn(&str) -> Result<(), Failure>) -> Result<(), Failure> {
         for (original, copy) in &self.0 {
             let text = read(original)?;
             if read(copy).is_ok_and(|copied| copied == text) {
@@ -45,7 +44,7 @@ impl NodeCertificateCopies {
             text_file::replace(copy, &text, 0o600).map_err(|error| {
                 Failure::run(format!("cannot update {shown}: {error}; copy {} there", original.display()))
             })?;
-            print_line(&format!("{shown}: updated; copy it to the node's host, and reload the node"))?;
+            report(&format!("{shown}: updated; copy it to the node's host, and reload the node"))?;
         }
         Ok(())
     }

@@ -14,6 +14,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 
+const REBUILD_ADVICE: &str =
+    "rebuild it with `quorate deploy --restore` (docs/guide/recovery.md#all-machines-are-lost)";
+
 /// The output of `quorate members --json`.
 #[derive(Default, Deserialize)]
 struct MemberListing {
@@ -81,8 +84,11 @@ impl DeployedCluster {
         // An outdated release may be unable to list its members.
         outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
         Err(Failure::run(match errors.is_empty() {
-            true => "the cluster has no other host; deploy a new one, and restore a backup (docs/guide/recovery.md)".to_owned(),
-            false => format!("no host can list the members:\n  {}", errors.join("\n  ")),
+            true => format!("the cluster has no other host; {REBUILD_ADVICE}"),
+            false => format!(
+                "no host can list the members:\n  {}\nIf all are lost, {REBUILD_ADVICE}",
+                errors.join("\n  ")
+            ),
         }))
     }
 
@@ -162,7 +168,7 @@ impl DeployedCluster {
 }
 
 pub(super) fn is_federated(host: &RemoteHost) -> bool {
-    let name = host.cluster_option("architecture").and_then(toml::Value::as_str);
+    let name = host.option("cluster.architecture").and_then(toml::Value::as_str);
     ArchitectureOption::all()
         .any(|(known, architecture)| Some(known) == name && !architecture.is_replicated())
 }

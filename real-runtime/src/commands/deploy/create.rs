@@ -4,9 +4,11 @@
 //! and must not become a founder again.
 
 use super::host::RemoteHost;
-use super::lab::{DeploymentDir, HostSpec};
+use super::lab::{CONFIG_FILE, DeploymentDir, HostSpec};
+use super::node_file::NodeFile;
 use super::program::ClusterBinaries;
-use super::{BinaryOptions, SudoOptions, addresses, checks, plan, wait_until};
+use super::restoring::{self, Backup};
+use super::{BinaryOptions, SudoOptions, addresses, checks, plan, rebuild, wait_until};
 use crate::commands::admin::confirm::ConfirmFlag;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
@@ -30,7 +32,8 @@ use std::time::Duration;
 const AFTER_HELP: &str = "\
     The hosts need Linux with systemd, and SSH as root or as a user with sudo. After an interruption, repeat the \
     command.\n\n\
-    Examples:\n  quorate deploy lab lab-1 lab-2 lab-3\n  quorate deploy lab pi@192.168.1.5 --keep 2y";
+    Examples:\n  quorate deploy lab lab-1 lab-2 lab-3\n  quorate deploy lab pi@192.168.1.5 --keep 2y\n  \
+    quorate deploy lab lab-1 lab-2 lab-3 --restore backups/quorate-20270108T030000Z.backup";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,6 +53,12 @@ pub(crate) struct CreateOptions {
     /// Delete archived readings at this age, such as 90d or 2y [default: never]
     #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
     keep: Option<u32>,
+    /// Rebuild a lost cluster from this backup, with the CA, the tokens and the options in DIR
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["archive", "keep"])]
+    restore: Option<PathBuf>,
+    /// Restore without the readings of the archive, which are in a second file beside the backup
+    #[arg(long, requires = "restore")]
+    no_archive: bool,
     #[command(flatten)]
     binaries: BinaryOptions,
     #[command(flatten)]
@@ -82,51 +91,50 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     }
     let mut lab = DeploymentDir::read(&options.folder)?;
     let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
+    let backup =
+        options.restore.as_ref().map(|path| Backup::verify(path, !options.no_archive)).transpose()?;
     let mut founders = inspect(options, &lab, &mut programs)?;
     let addresses = Vec::from_iter(founders.iter().map(|founder| founder.host.address.clone()));
     let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
-    if founders.iter().any(|founder| !founder.is_installed) {
-        check_founders(
-            &lab,
-            &founders,
-            &Vec::from_iter(prepared.iter().map(|(address, _)| address.clone())),
-        )?;
-    }
     let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
-    check_hosts(&mut founders, ports, &mut programs)?;
-    if !founders.iter().all(InitialHost::has_started) {
-        let path = lab.founder_directory(1).join("quorate.toml");
-        let source = match lab.is_prepared() {
-            true => ConfigSource::read(&path)?,
-            false => ConfigSource::from_text(&path, prepare::default_configurations(&addresses).remove(0)),
+    let prepared = Vec::from_iter(prepared.into_iter().map(|(address, _)| address));
+    let rebuilt = match check_founders(&lab, &founders, &prepared, backup.is_some())? {
+        Directory::Fits => None,
+        Directory::NeedsRebuild => {
+            rebuild::check_is_lost(&lab, &addresses, ports, &mut founders[0].host, &mut programs)?;
+            Some(rebuild::configurations(&lab, &addresses)?)
+        }
+    };
+    check_hosts(&mut founders, ports, &mut programs, backup.as_ref())?;
+    if backup.is_some() || !founders.iter().all(InitialHost::has_started) {
+        let path = lab.founder_directory(1).join(CONFIG_FILE);
+        let text = match &rebuilt {
+            Some(files) => files[0].to_string(),
+            None if lab.is_prepared() => NodeFile::read(&path)?.to_string(),
+            None => prepare::default_configurations(&addresses).remove(0),
         };
-        print_line(&describe(options, &lab, &source.for_admin_command().parse()?, &founders))?;
+        let config = ConfigSource::from_text(&path, text).for_admin_command().parse()?;
+        print_line(&describe(options, &lab, &config, &founders, backup.as_ref())?)?;
         options.confirmation.ask(&format!("set up {}", counted(founders.len() as u64, "host")))?;
     }
 
-    if !lab.is_prepared() {
+    if let Some(files) = &rebuilt {
+        print_line(&format!("creating the new nodes' files in {}", lab.folder.display()))?;
+        rebuild::write(&mut lab, &addresses, files, ports)?;
+    } else if !lab.is_prepared() {
         print_line(&format!("creating the keys and tokens in {}", lab.folder.display()))?;
         prepare::create_default(&lab.folder, &addresses)?;
     }
     lab.hosts.ssh.extend(founders.iter().map(|it| (it.host.address.to_string(), it.host.name().to_owned())));
     lab.save()?;
-    let prepared = lab.founders()?;
-    for InitialHost { host, .. } in founders.iter_mut().filter(|founder| !founder.is_installed) {
-        let index = prepared
-            .iter()
-            .position(|(address, _)| *address == host.address)
-            .expect("the addresses are checked");
-        install(host, &lab.founder_directory(index + 1))?;
+    let mut hosts = start_nodes(&lab, founders, backup.is_some())?;
+    if let Some(backup) = &backup {
+        backup.restore(&mut hosts[0])?;
+        hosts.iter_mut().try_for_each(restoring::finish)?;
     }
-    for founder in &mut founders {
-        // The package's empty node may still run.
-        let action = if founder.has_started() { "start" } else { "restart" };
-        founder.host.report("starting the node")?;
-        founder.host.session.run("start the node", &["enable_node", action], &[])?;
+    if !backup.is_some_and(|backup| backup.has_filters) {
+        start_archive(options, &mut hosts)?;
     }
-    let mut hosts = Vec::from_iter(founders.into_iter().map(|founder| founder.host));
-    hosts.iter_mut().try_for_each(RemoteHost::await_ready)?;
-    start_archive(options, &mut hosts)?;
     hosts[0].report("taking the first backup")?;
     hosts[0].session.run("take a backup", &["run_backup_service"], &[])?;
     let (folder, dashboard) = (lab.folder.display(), addresses[0].at(ports.monitoring));
@@ -178,37 +186,73 @@ fn inspect(
     Ok(founders)
 }
 
-/// Checks that the empty hosts may become founders. `prepared` has the addresses in the directory, if any.
-fn check_founders(lab: &DeploymentDir, founders: &[InitialHost], prepared: &[Host]) -> Result<(), Failure> {
+/// How the directory relates to the hosts.
+enum Directory {
+    /// It is new, or has the files for these hosts.
+    Fits,
+    /// It belongs to a lost cluster.
+    NeedsRebuild,
+}
+
+/// Checks that the hosts may become founders. `prepared` has the addresses in the directory, if any.
+fn check_founders(
+    lab: &DeploymentDir,
+    founders: &[InitialHost],
+    prepared: &[Host],
+    is_restoring: bool,
+) -> Result<Directory, Failure> {
     let folder = lab.folder.display();
-    if let Some(InitialHost { host, .. }) = founders.iter().find(|it| !it.is_installed)
+    let empty = founders.iter().find(|it| !it.is_installed);
+    if let Some(InitialHost { host, .. }) = empty
         && founders.iter().any(InitialHost::has_started)
     {
         let name = host.name();
         return Err(host.failure(&format!(
             "it has no node, but the cluster exists; run `quorate replace-host {folder} {name}` if it has lost its \
-             disk, or `quorate add-host {folder} {name}` if it is new"
+             disk, or `quorate add-host {folder} {name}` if it is new. If a majority is lost, see \
+             docs/guide/recovery.md#rescue-the-last-survivor"
         )));
     }
-    let is_same =
-        prepared.len() == founders.len() && founders.iter().all(|it| prepared.contains(&it.host.address));
-    if !is_same && (lab.is_prepared() || founders.iter().any(|founder| founder.is_installed)) {
+    for founder in founders.iter().filter(|it| it.is_installed) {
+        let problem = match (is_restoring, restoring::is_awaited(&founder.host)) {
+            (true, false) if !founder.has_started() => {
+                "it still has the configuration of the lost node; stop the service, and move /etc/quorate away"
+            }
+            (false, true) => {
+                "its node waits for a backup (`admin.await_restore`); repeat the command with --restore"
+            }
+            _ => continue,
+        };
+        return Err(founder.host.failure(problem));
+    }
+    let are_the_hosts = |list: &[Host]| {
+        list.len() == founders.len() && founders.iter().all(|it| list.contains(&it.host.address))
+    };
+    let is_fresh = founders.iter().all(|it| !it.is_installed);
+    let is_same = are_the_hosts(prepared);
+    if is_fresh && lab.is_prepared() && (is_restoring || !is_same && are_the_hosts(&lab.known_addresses()?)) {
+        return Ok(Directory::NeedsRebuild);
+    }
+    if empty.is_some() && !is_same && (lab.is_prepared() || !is_fresh) {
         let addresses = Vec::from_iter(prepared.iter().map(Host::to_string)).join(", ");
         return Err(Failure::run(format!(
-            "{folder} has the files for other hosts ({addresses}); name exactly those, with HOST=ADDRESS if needed, or \
-             choose another directory, or use `quorate add-host`"
+            "{folder} has the files for other hosts ({addresses}); name exactly those, with HOST=ADDRESS if needed. To \
+             rebuild a lost cluster on these hosts, add --restore BACKUP. To extend a running one, use `quorate add-host`"
         )));
     }
-    Ok(())
+    Ok(Directory::Fits)
 }
 
 fn check_hosts(
     founders: &mut [InitialHost],
     ports: prepare::Ports,
     programs: &mut ClusterBinaries,
+    backup: Option<&Backup>,
 ) -> Result<(), Failure> {
-    for founder in founders.iter_mut().filter(|founder| !founder.has_started()) {
-        checks::resources(&mut founder.host, checks::NEW_NODE_KIB)?;
+    for (index, founder) in founders.iter_mut().enumerate().filter(|(_, founder)| !founder.has_started()) {
+        // The first host also holds the backup's files for a while.
+        let restored_kib = backup.map_or(0, |backup| backup.bytes >> 10) * if index == 0 { 2 } else { 1 };
+        checks::resources(&mut founder.host, checks::NEW_NODE_KIB + restored_kib)?;
     }
     let (mut new, mut running) = (Vec::new(), Vec::new());
     for founder in founders.iter_mut() {
@@ -227,7 +271,8 @@ fn describe(
     lab: &DeploymentDir,
     config: &Config,
     founders: &[InitialHost],
-) -> String {
+    backup: Option<&Backup>,
+) -> Result<String, Failure> {
     let row = |founder: &InitialHost| {
         let (host, facts) = (&founder.host, &founder.host.facts);
         let action = match (founder.is_installed, founder.has_started()) {
@@ -245,24 +290,62 @@ fn describe(
         ]
     };
     let topics = if options.archive == "#" { "all topics" } else { &options.archive };
-    let archive = format!("{topics}, kept {}", retention::describe(options.keep));
-    let settings = plan::settings(config, &lab.folder.join("certs"), &archive);
-    format!(
+    let archive = match backup {
+        Some(backup) if backup.has_filters => "the topics of the lost cluster".to_owned(),
+        _ => format!("{topics}, kept {}", retention::describe(options.keep)),
+    };
+    let restored = backup.map(|backup| {
+        let readings = if options.no_archive { ", without its readings" } else { "" };
+        format!("the backup of {}{readings}", backup.taken)
+    });
+    let settings = plan::settings(config, &lab.folder.join("certs"), &archive, restored)?;
+    Ok(format!(
         "\n{}\n{settings}",
         table(["host", "address", "memory", "free disk", "action"], founders.iter().map(row))
-    )
+    ))
 }
 
-fn install(host: &mut RemoteHost, directory: &Path) -> Result<(), Failure> {
+/// Installs the missing nodes, starts all, and waits until they are ready.
+fn start_nodes(
+    lab: &DeploymentDir,
+    mut founders: Vec<InitialHost>,
+    is_restoring: bool,
+) -> Result<Vec<RemoteHost>, Failure> {
+    let prepared = lab.founders()?;
+    for InitialHost { host, .. } in founders.iter_mut().filter(|founder| !founder.is_installed) {
+        let index = prepared.iter().position(|(address, _)| *address == host.address);
+        install(host, lab, index.expect("the addresses are checked") + 1, is_restoring)?;
+    }
+    for founder in &mut founders {
+        // The package's empty node may still run.
+        let action = if founder.has_started() { "start" } else { "restart" };
+        founder.host.report("starting the node")?;
+        founder.host.session.run("start the node", &["enable_node", action], &[])?;
+    }
+    founders.into_iter().map(|InitialHost { mut host, .. }| host.await_ready().map(|()| host)).collect()
+}
+
+fn install(
+    host: &mut RemoteHost,
+    lab: &DeploymentDir,
+    number: usize,
+    is_restoring: bool,
+) -> Result<(), Failure> {
     host.report("installing the node")?;
+    let directory = lab.founder_directory(number);
     let unreadable = |error| Failure::run(format!("cannot read {}: {error}", directory.display()));
-    for entry in fs::read_dir(directory).map_err(unreadable)? {
+    for entry in fs::read_dir(&directory).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if path.is_file() && name != "ca.key" {
+        if path.is_file() && name != "ca.key" && name != CONFIG_FILE {
             host.put("node", &name, &text_file::read_bytes(&path, FILE_BYTES_MAX).map_err(unreadable)?)?;
         }
     }
+    let mut file = NodeFile::read(&directory.join(CONFIG_FILE))?;
+    if is_restoring {
+        file.set(restoring::AWAIT_OPTION, Some(toml_edit::value(true)))?;
+    }
+    host.put("node", CONFIG_FILE, file.to_string().as_bytes())?;
     host.send_units()?;
     host.session.run("install the node", &["install_node"], &[]).map(drop)
 }

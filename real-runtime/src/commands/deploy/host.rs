@@ -1,6 +1,7 @@
 //! A host with an open session, and the facts about it.
 
 use super::lab::{DeploymentDir, HostSpec, LOST_ADVICE};
+use super::node_file::NodeFile;
 use super::session::{SessionError, SshSession};
 use super::ssh_config::SshConfig;
 use super::sudo::SudoPassword;
@@ -121,9 +122,22 @@ impl RemoteHost {
         Failure::run(format!("{}: {}", self.name(), plain(text)))
     }
 
-    /// The value of `cluster.OPTION`.
-    pub(super) fn cluster_option(&self, option: &str) -> Option<&toml::Value> {
-        self.config.as_ref()?.get("cluster")?.get(option)
+    /// The value of an option such as `cluster.node`, when the session began.
+    pub(super) fn option(&self, option: &str) -> Option<&toml::Value> {
+        let (section, name) = option.split_once('.')?;
+        self.config.as_ref()?.get(section)?.get(name)
+    }
+
+    pub(super) fn read_config(&mut self) -> Result<NodeFile, Failure> {
+        let text = self.session.run("read its configuration", &["read_beside_config"], &[])?;
+        NodeFile::parse(&text, &format!("{}: {}", self.name(), self.facts.config_path))
+    }
+
+    /// Stores `file` for the steps `check_config` and `activate_config`.
+    pub(super) fn stage_config(&mut self, file: &NodeFile) -> Result<(), Failure> {
+        self.session
+            .run("receive its configuration", &["stage_config"], file.to_string().as_bytes())
+            .map(drop)
     }
 
     pub(super) fn is_standalone(&self) -> bool {

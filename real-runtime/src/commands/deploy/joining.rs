@@ -130,7 +130,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
     let has_node = host.has_node_of(&cluster.lab)?;
     let is_replaced = !cluster::has_member(&mut cluster.hosts[0], node)?;
     let is_in_place =
-        has_node && host.cluster_option("node").and_then(toml::Value::as_integer) == Some(node.into());
+        has_node && host.option("cluster.node").and_then(toml::Value::as_integer) == Some(node.into());
     if has_node && !is_in_place && !is_replaced {
         return Err(host.failure("it has another node of the cluster; choose an empty host"));
     }
@@ -179,19 +179,11 @@ fn unknown(name: &str) -> Failure {
 fn check_joinable(cluster: &DeployedCluster) -> Result<(), Failure> {
     if cluster.hosts.iter().any(|host| host.is_standalone() || cluster::is_federated(host)) {
         return Err(Failure::run(
-            "a single or federated node cannot be joined; deploy a new cluster, and restore a backup there \
-             (docs/guide/backup.md)",
+            "a single or federated node cannot be joined; rebuild the cluster on other hosts with `quorate deploy \
+             --restore` (docs/guide/recovery.md#all-machines-are-lost)",
         ));
     }
-    let key = cluster.lab.folder.join("certs/ca.key");
-    match key.is_file() {
-        true => Ok(()),
-        false => Err(Failure::run(format!(
-            "{} is missing, and must sign the new node's certificate; put it back, or see \
-             docs/reference/deploy.md#a-lost-directory",
-            key.display()
-        ))),
-    }
+    cluster.lab.check_ca_key()
 }
 
 /// Connects to the host of the new node, which does not count among the cluster's hosts.

@@ -1,8 +1,8 @@
 //! The cluster's directory on the workstation: the files of `quorate prepare`, and `hosts.toml`.
 
-use crate::commands::invite;
 use crate::commands::prepare::Ports;
 use crate::commands::saved_connection::{self, SavedConnection};
+use crate::commands::{certs, invite};
 use quorate_admin::admin_api::client::HttpClient;
 use quorate_common::address::{Address, Host};
 use quorate_common::config::{Config, ConfigSource};
@@ -14,6 +14,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+pub(super) const CONFIG_FILE: &str = "quorate.toml";
 const HOSTS_FILE: &str = "hosts.toml";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 pub(super) const LOST_ADVICE: &str = "if that directory is lost, see docs/guide/deploy.md#keep-the-directory";
@@ -60,6 +61,12 @@ pub(super) struct HostReplacement {
     pub(super) name: String,
     pub(super) node: u32,
     pub(super) address: String,
+}
+
+/// A node's certificate and key, in PEM.
+pub(super) struct IssuedCertificate {
+    pub(super) certificate: String,
+    pub(super) key: String,
 }
 
 pub(super) struct DeploymentDir {
@@ -159,7 +166,7 @@ impl DeploymentDir {
 
     /// The address and the ports of each founder, in the order of their IDs.
     pub(super) fn founders(&self) -> Result<Vec<(Host, Ports)>, Failure> {
-        let paths = (1..).map(|number| self.founder_directory(number).join("quorate.toml"));
+        let paths = (1..).map(|number| self.founder_directory(number).join(CONFIG_FILE));
         let founder = |path: PathBuf| {
             let config: Config =
                 ConfigSource::read(&path)?.without_resolving_paths().for_admin_command().parse()?;
@@ -170,6 +177,31 @@ impl DeploymentDir {
             Ok((address, invite::ports(&config)))
         };
         paths.take_while(|path| path.exists()).map(founder).collect()
+    }
+
+    pub(super) fn check_ca_key(&self) -> Result<(), Failure> {
+        let key = self.folder.join("certs/ca.key");
+        match key.is_file() {
+            true => Ok(()),
+            false => Err(Failure::run(format!(
+                "{} is missing, and must sign the nodes' certificates; put it back, or see \
+                 docs/reference/deploy.md#a-lost-directory",
+                key.display()
+            ))),
+        }
+    }
+
+    /// Issues the certificate `name` for `hosts`. An existing one keeps its key and its other hosts.
+    pub(super) fn issue_certificate(&self, name: &str, hosts: &[Host]) -> Result<IssuedCertificate, Failure> {
+        let folder = self.folder.join("certs");
+        let hosts = hosts.iter().map(|host| host.to_string().trim_end_matches('.').to_owned());
+        certs::issue_for_node(&folder, Vec::from_iter([name.to_owned()].into_iter().chain(hosts)).join(","))?;
+        let read = |extension: &str| {
+            let path = folder.join(format!("{name}.{extension}"));
+            text_file::read(&path, FILE_BYTES_MAX)
+                .map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
+        };
+        Ok(IssuedCertificate { certificate: read("crt")?, key: read("key")? })
     }
 
     /// Whether the PEM `certificates` of a host include the cluster's CA.

@@ -2,12 +2,26 @@
 
 use crate::commands::admin::render::fields;
 use quorate_common::config::{Config, Listeners, replica_count};
+use quorate_common::error::Failure;
 use std::path::Path;
 
 /// The settings in the plan. `config` is that of the first node, and `archive` describes the archive's filter.
-pub(super) fn settings(config: &Config, certs: &Path, archive: &str) -> String {
+///
+/// # Errors
+/// If the cluster cannot load the backup that `restored` describes.
+pub(super) fn settings(
+    config: &Config,
+    certs: &Path,
+    archive: &str,
+    restored: Option<String>,
+) -> Result<String, Failure> {
     let cluster = config.cluster.as_ref();
     let is_federated = cluster.is_some_and(|cluster| cluster.federation().is_some());
+    if is_federated && restored.is_some() {
+        return Err(Failure::usage(
+            "a backup cannot be restored into a federated architecture; omit --restore",
+        ));
+    }
     let nodes = match cluster {
         None => "a single node tolerates no failure".to_owned(),
         Some(_) if is_federated => replica_count::UNREPLICATED.to_owned(),
@@ -23,12 +37,13 @@ pub(super) fn settings(config: &Config, certs: &Path, archive: &str) -> String {
         true => "none, because this architecture has no archive".to_owned(),
         false => format!("{archive}; {copies} in /var/lib/quorate, until the disk is nearly full"),
     };
-    fields([
+    let settings = [
         ("nodes", nodes),
         ("security", format!("{security}, with {ca} in {}", certs.display())),
         ("archive", archive),
         ("backups", "daily on each host, in /var/lib/quorate-backups".to_owned()),
-    ])
+    ];
+    Ok(fields(settings.into_iter().chain(restored.map(|backup| ("restore", backup)))))
 }
 
 #[cfg(test)]
@@ -41,7 +56,7 @@ mod tests {
         let addresses = Vec::from_iter((1..=hosts).flat_map(|host| format!("192.0.2.{host}").parse()));
         let text = default_configurations(&addresses)[0].replace(old, new);
         let config = ConfigSource::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
-        settings(&config, Path::new("lab/certs"), "all topics")
+        settings(&config, Path::new("lab/certs"), "all topics", None).expect("a plan")
     }
 
     #[test]

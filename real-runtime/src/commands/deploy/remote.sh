@@ -26,6 +26,7 @@ locate() {
     config=$(printf %s "$argv" | sed -n 's/.*--config[ =]\([^ ]*\).*/\1/p')
     config=${config:-/etc/quorate/quorate.toml}
     staged=$(dirname "$program")/.quorate-staged
+    staged_config=$(dirname "$config")/.quorate-staged.toml
     directory=$(unit WorkingDirectory 2>/dev/null | sed 's/^[-!]//')
     cd "${directory:-/}" 2>/dev/null || cd / || exit
 }
@@ -150,6 +151,23 @@ activate_staged() {
     mv -f "$staged" "$program"
 }
 
+# Writes standard input to a new file with the owner and the mode of an existing one.
+write_like() {
+    cp -p "$1" "$work/file"
+    cat >"$work/file"
+    mv -f "$work/file" "$2"
+    sync "$2"
+}
+
+stage_config() {
+    write_like "$config" "$staged_config"
+}
+
+activate_config() {
+    mv -f "$staged_config" "$config"
+    sync
+}
+
 # Installs the program, the user and the units, except those that the package has installed.
 install_service() {
     id quorate >/dev/null 2>&1 || systemd-sysusers --inline "u quorate - - $state"
@@ -237,6 +255,22 @@ run_backup_service() {
         { journalctl --unit quorate-backup --lines 5 --output cat --no-pager >&2 && return 1; }
 }
 
+# Stores standard input as a file of a backup, and prints its path.
+put_backup() {
+    mkdir -p "$state/restoring"
+    cat >"$state/restoring/$1"
+    echo "$state/restoring/$1"
+}
+
+# Runs an administrative command that loads such a file, which takes long.
+load() {
+    admin "$@"
+}
+
+remove_backup() {
+    rm -rf "$state/restoring"
+}
+
 upgrade() {
     [ ! -e "$staged" ] || ln -f "$program" "$program.previous"
     activate_staged
@@ -266,7 +300,8 @@ reboot_host() {
 clean_up() {
     locate
     stop_listening
-    rm -rf "$work" "$staged" "$staged.failed"
+    remove_backup
+    rm -rf "$work" "$staged" "$staged.failed" "$staged_config"
 }
 
 # Each run registers its process ID, and has the lock if no other registered process exists.

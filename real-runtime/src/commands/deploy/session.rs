@@ -52,7 +52,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 /// The longest time for which a step may be silent. The long limits exceed `TimeoutStartSec` of the step's unit.
 fn step_timeout(step: &str) -> Duration {
     Duration::from_mins(match step {
-        "take_backup" | "run_backup_service" => 6 * 60 + 5,
+        "take_backup" | "run_backup_service" | "load" => 6 * 60 + 5,
         "start" | "enable_node" | "join" | "replace_in_place" | "upgrade" | "roll_back" | "reboot_host" => 20,
         _ => 3,
     })

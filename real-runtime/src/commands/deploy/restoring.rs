@@ -1,0 +1,101 @@
+//! Loads a backup into the new cluster of `quorate deploy --restore`.
+//!
+//! The nodes are installed with `admin.await_restore`, so returning sensors keep their readings until the backup is
+//! loaded. The option is removed last, and so marks an unfinished rebuild.
+
+use super::host::RemoteHost;
+use crate::commands::backup;
+use crate::commands::output::print_line;
+use quorate_common::calendar::utc_string;
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_common::quantity::format_bytes;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+pub(super) const AWAIT_OPTION: &str = "admin.await_restore";
+/// A part of the error of `quorate restore` for a backup that the target has loaded before.
+const ALREADY_RESTORED: &str = "has already been restored";
+
+/// A verified backup on the workstation.
+pub(super) struct Backup {
+    path: PathBuf,
+    /// The file with the readings of the archive, if they are to be restored.
+    archive: Option<PathBuf>,
+    /// The time at which it was taken.
+    pub(super) taken: String,
+    /// Whether the cluster had an archive, whose filters the backup contains.
+    pub(super) has_filters: bool,
+    /// The size of its files.
+    pub(super) bytes: u64,
+}
+
+impl Backup {
+    pub(super) fn verify(path: &Path, with_archive: bool) -> Result<Self, Failure> {
+        let (summary, archive) = backup::verify_for_restore(path, with_archive)?;
+        let has_filters = archive.is_some();
+        let archive = archive.filter(|_| with_archive);
+        let sizes = archive.iter().map(PathBuf::as_path).chain([path]).map(|path| Ok(open(path)?.1));
+        let bytes = sizes.sum::<Result<u64, Failure>>()?;
+        Ok(Backup {
+            path: path.to_owned(),
+            archive,
+            taken: utc_string(summary.header.created_at),
+            has_filters,
+            bytes,
+        })
+    }
+
+    /// Loads the backup at `host`, unless an earlier run has.
+    pub(super) fn restore(&self, host: &mut RemoteHost) -> Result<(), Failure> {
+        host.report(&format!("copying the backup ({})", format_bytes(self.bytes)))?;
+        let file = copy(host, &self.path)?;
+        let archive = self.archive.as_ref().map(|path| copy(host, path)).transpose()?;
+        host.report("restoring the backup")?;
+        let outcome = host.session.try_run(&["load", "restore", &file], &[])?;
+        let report = match (outcome.has_succeeded, archive) {
+            (true, _) => outcome.output,
+            _ if !outcome.errors.contains(ALREADY_RESTORED) => {
+                return Err(host.failure(&format!("cannot restore the backup: {}", outcome.errors)));
+            }
+            // The earlier run may have ended during the import, which adds only the missing readings.
+            (false, Some(archive)) => {
+                host.session.run("import the archive", &["load", "archive", "import", &archive], &[])?
+            }
+            (false, None) => "it was restored before".to_owned(),
+        };
+        host.session.run("remove the copy", &["remove_backup"], &[])?;
+        report.lines().try_for_each(|line| print_line(&format!("  {}", plain(line))))
+    }
+}
+
+/// Whether the host's node belongs to a rebuild that has not finished.
+pub(super) fn is_awaited(host: &RemoteHost) -> bool {
+    host.option(AWAIT_OPTION).and_then(toml::Value::as_bool) == Some(true)
+}
+
+/// Removes the option, which has no effect after the restore, so the node needs no restart.
+pub(super) fn finish(host: &mut RemoteHost) -> Result<(), Failure> {
+    let mut file = host.read_config()?;
+    if file.get(AWAIT_OPTION).is_some() {
+        file.set(AWAIT_OPTION, None)?;
+        host.stage_config(&file)?;
+        host.session.run("change its configuration", &["activate_config"], &[])?;
+    }
+    Ok(())
+}
+
+fn open(path: &Path) -> Result<(File, u64), Failure> {
+    let opened = File::open(path).and_then(|file| file.metadata().map(|metadata| (file, metadata.len())));
+    opened.map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
+}
+
+/// Returns the path of the copy on the host.
+fn copy(host: &mut RemoteHost, path: &Path) -> Result<String, Failure> {
+    let ((file, bytes), name) = (open(path)?, path.file_name().unwrap_or_default().to_string_lossy());
+    let outcome = host.session.try_run_with(&["put_backup", &name], bytes, file)?;
+    match outcome.has_succeeded {
+        true => Ok(outcome.output.trim_end().to_owned()),
+        false => Err(host.failure(&format!("cannot receive {name}: {}", outcome.errors))),
+    }
+}
