@@ -89,6 +89,10 @@ pub(crate) enum Command {
     #[cfg(not(madsim))]
     Upgrade(deploy::rolling::UpgradeOptions),
     #[cfg(not(madsim))]
+    Configure(deploy::configure::ConfigureOptions),
+    #[cfg(not(madsim))]
+    Renew(deploy::renew::RenewOptions),
+    #[cfg(not(madsim))]
     Reboot(deploy::rolling::RebootOptions),
     #[cfg(not(madsim))]
     AddHost(deploy::joining::AddOptions),
@@ -187,6 +191,10 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Command::Deploy(options) => deploy::create::execute(options),
         #[cfg(not(madsim))]
         Command::Upgrade(options) => deploy::rolling::upgrade(options),
+        #[cfg(not(madsim))]
+        Command::Configure(options) => deploy::configure::execute(options),
+        #[cfg(not(madsim))]
+        Command::Renew(options) => deploy::renew::execute(options),
         #[cfg(not(madsim))]
         Command::Reboot(options) => deploy::rolling::reboot(options),
         #[cfg(not(madsim))]

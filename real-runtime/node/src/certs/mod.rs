@@ -236,7 +236,7 @@ fn is_mac_address(name: &str) -> bool {
 
 /// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is not
 /// an error because the certificate is about to be replaced.
-fn names_in(text: &str) -> Vec<String> {
+pub fn names_in(text: &str) -> Vec<String> {
     let Ok((_, pem)) = parse_x509_pem(text.as_bytes()) else { return Vec::new() };
     let Ok(parsed) = pem.parse_x509() else { return Vec::new() };
     let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };

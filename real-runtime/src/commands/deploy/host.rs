@@ -9,6 +9,7 @@ use super::{POLL_INTERVAL, wait_until};
 use crate::commands::install;
 use crate::commands::output::print_line;
 use quorate_common::address::Host;
+use quorate_common::admin_types::v1::access::{NodeReload, ReloadReport};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use serde::Deserialize;
@@ -203,6 +204,20 @@ impl RemoteHost {
                 .map_err(|error| format!("its output is unknown ({error})")),
             false => Err(reason().unwrap_or(outcome.errors)),
         })
+    }
+
+    /// Makes the nodes reload their files, and returns the report of this host's `node`.
+    pub(super) fn reload(&mut self, node: u32) -> Result<NodeReload, Failure> {
+        // The command also fails if another member does not respond.
+        let outcome = self.session.try_run(&["admin", "config", "reload", "--json"], &[])?;
+        let reports = serde_json::from_str::<ReloadReport>(&outcome.output).map_or(Vec::new(), |it| it.nodes);
+        match reports.into_iter().find(|report| report.node == node || self.is_standalone()) {
+            Some(report) if report.errors.is_empty() => Ok(report),
+            report => {
+                let cause = report.map_or(outcome.errors, |report| report.errors.join("; "));
+                Err(self.failure(&format!("cannot reload its files: {cause}")))
+            }
+        }
     }
 
     /// Waits until the host's node can serve clients.

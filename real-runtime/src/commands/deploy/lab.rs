@@ -191,13 +191,14 @@ impl DeploymentDir {
         }
     }
 
-    /// Issues the certificate `name` for `hosts`. An existing one keeps its key and its other hosts.
-    pub(super) fn issue_certificate(&self, name: &str, hosts: &[Host]) -> Result<IssuedCertificate, Failure> {
+    /// Issues a certificate, whose files are named after the first of its `names`. An existing one keeps its key and
+    /// its other names.
+    pub(super) fn issue_certificate(&self, names: &[String]) -> Result<IssuedCertificate, Failure> {
         let folder = self.folder.join("certs");
-        let hosts = hosts.iter().map(|host| host.to_string().trim_end_matches('.').to_owned());
-        certs::issue_for_node(&folder, Vec::from_iter([name.to_owned()].into_iter().chain(hosts)).join(","))?;
+        let names = Vec::from_iter(names.iter().map(|name| name.trim_end_matches('.')));
+        certs::issue_for_node(&folder, names.join(","))?;
         let read = |extension: &str| {
-            let path = folder.join(format!("{name}.{extension}"));
+            let path = folder.join(format!("{}.{extension}", names[0]));
             text_file::read(&path, FILE_BYTES_MAX)
                 .map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))
         };

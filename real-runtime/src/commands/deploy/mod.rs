@@ -1,5 +1,5 @@
-//! The commands that set up and maintain hosts over SSH: `deploy`, `upgrade`, `reboot`, `add-host` and
-//! `replace-host`. See `docs/reference/deploy.md`.
+//! The commands that set up and maintain hosts over SSH: `deploy`, `upgrade`, `configure`, `renew`, `reboot`,
+//! `add-host` and `replace-host`. See `docs/reference/deploy.md`.
 //!
 //! Each command locks its hosts, checks them, shows its plan, and then runs steps that can be repeated. It derives
 //! the remaining steps from the state of the hosts, so an interrupted command needs no cleanup. It talks to a node
@@ -8,6 +8,7 @@
 mod addresses;
 mod checks;
 mod cluster;
+pub(super) mod configure;
 pub(super) mod create;
 mod host;
 pub(super) mod host_step;
@@ -18,6 +19,7 @@ mod outdated;
 mod plan;
 mod program;
 mod rebuild;
+pub(super) mod renew;
 mod restoring;
 pub(super) mod rolling;
 mod session;

@@ -104,7 +104,7 @@ pub(super) fn write(
         if number > old_count {
             copy_files(&lab.founder_directory(1), &directory).map_err(failed)?;
         }
-        let issued = lab.issue_certificate(&format!("node-{number}"), std::slice::from_ref(address))?;
+        let issued = lab.issue_certificate(&[format!("node-{number}"), address.to_string()])?;
         let write = |name: &str, text: &str| text_file::replace(&directory.join(name), text, 0o600);
         // The user may have put the only copy of another key there.
         if text_file::read(&directory.join("node.key"), FILE_BYTES_MAX).is_ok_and(|key| key != issued.key) {

@@ -97,9 +97,17 @@ time_s() {
     date +%s
 }
 
-# Prints a file of the configuration's directory, or nothing.
+# Resolves a path as the configuration does.
+beside_config() {
+    case $1 in
+    /*) echo "$1" ;;
+    *) echo "$(dirname "$config")/$1" ;;
+    esac
+}
+
+# Prints the configuration or a file that it names, or nothing.
 read_beside_config() {
-    file=$(dirname "$config")/${1:-$(basename "$config")}
+    file=$(beside_config "${1:-$(basename "$config")}")
     [ ! -e "$file" ] || cat "$file"
 }
 
@@ -134,9 +142,20 @@ stage() {
     "$staged" --version
 }
 
-# Fails if the installed program accepts the configuration, but the new one does not.
+# Checks a program with a configuration, unless the installed ones fail the check too. They do if they need the
+# environment of the service.
+check_change() {
+    if as_service "$program" check "$config" >/dev/null 2>&1; then as_service "$1" check "$2"; fi
+}
+
 check_staged() {
-    if as_service "$program" check "$config" >/dev/null 2>&1; then as_service "$staged" check "$config" >/dev/null; fi
+    check_change "$staged" "$config"
+}
+
+# For `check`, a missing address is only a warning, because a host may get it later.
+check_config() {
+    check_change "$program" "$staged_config" >"$work/check"
+    ! grep 'cannot listen on' "$work/check" >&2
 }
 
 # Stores standard input as a file for a later step.
@@ -165,6 +184,32 @@ stage_config() {
 
 activate_config() {
     mv -f "$staged_config" "$config"
+    sync
+}
+
+# The previous file stays until the node runs with the new one.
+change_config() {
+    ln -f "$config" "$config.previous"
+    activate_config
+}
+
+forget_previous_config() {
+    rm -f "$config.previous"
+}
+
+roll_back_config() {
+    [ -e "$config.previous" ] || { echo "this command has not changed $config" >&2 && return 1; }
+    mv -f "$config.previous" "$config"
+    start restart
+}
+
+# Replaces the given certificate and key with the files in `renewed`.
+replace_certificate() {
+    certificate=$(beside_config "$1") key=$(beside_config "$2")
+    write_like "$certificate" "$certificate.new" <"$work/renewed/certificate"
+    write_like "$key" "$key.new" <"$work/renewed/key"
+    mv -f "$key.new" "$key"
+    mv -f "$certificate.new" "$certificate"
     sync
 }
 

@@ -30,7 +30,9 @@ pub(crate) struct RebootOptions {
 }
 
 /// Locks and checks all hosts. The members that are down come first, because no other one may stop.
-fn open(existing: &DeployedClusterArgs) -> Result<(DeployedCluster, Vec<DeployedMember>), Failure> {
+pub(super) fn open(
+    existing: &DeployedClusterArgs,
+) -> Result<(DeployedCluster, Vec<DeployedMember>), Failure> {
     let mut cluster = DeployedCluster::find(existing.lab()?, existing.access.sudo()?, None)?;
     cluster.lock_all(None)?;
     cluster.hosts.iter_mut().try_for_each(|host| checks::resources(host, checks::RESTART_KIB))?;
@@ -39,7 +41,7 @@ fn open(existing: &DeployedClusterArgs) -> Result<(DeployedCluster, Vec<Deployed
     Ok((cluster, members))
 }
 
-fn confirm(
+pub(super) fn confirm(
     existing: &DeployedClusterArgs,
     cluster: &DeployedCluster,
     verb: &str,
@@ -98,7 +100,7 @@ pub(in crate::commands) fn upgrade(
         host.report(&format!("restarting node {} with {version}", member.node))?;
         let restarted =
             host.session.run("run the new version", &["upgrade"], &[]).and_then(|_| host.await_ready());
-        restarted.map_err(|cause| roll_back(host, &cause))?;
+        restarted.map_err(|cause| roll_back(host, &cause, "roll_back", "version"))?;
     }
     cluster
         .members
@@ -113,17 +115,13 @@ fn installed_version(host: &RemoteHost) -> &str {
     host.facts.version.as_deref().unwrap_or_default().trim_start_matches("quorate ")
 }
 
-/// Tries the previous program, and describes the state in which the upgrade ends.
-fn roll_back(host: &mut RemoteHost, cause: &Failure) -> Failure {
-    let restored = host
-        .session
-        .run("go back to the previous version", &["roll_back"], &[])
-        .and_then(|_| host.await_ready());
+/// Restarts the node with its previous `part` by the given `step`, and describes the state in which the command ends.
+pub(super) fn roll_back(host: &mut RemoteHost, cause: &Failure, step: &str, part: &str) -> Failure {
+    let action = format!("go back to the previous {part}");
+    let restored = host.session.run(&action, &[step], &[]).and_then(|_| host.await_ready());
     Failure::run(match restored {
-        Ok(()) => format!("{cause}\nThat node runs its previous version again, and the upgrade has stopped."),
-        Err(error) => {
-            format!("{cause}\n{error}\nThe upgrade has stopped. Fix that node, and repeat the command.")
-        }
+        Ok(()) => format!("{cause}\nThat node runs its previous {part} again, and the command has stopped."),
+        Err(error) => format!("{cause}\n{error}\nThe command has stopped. Fix that node, and repeat it."),
     })
 }
 

@@ -53,7 +53,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 fn step_timeout(step: &str) -> Duration {
     Duration::from_mins(match step {
         "take_backup" | "run_backup_service" | "load" => 6 * 60 + 5,
-        "start" | "enable_node" | "join" | "replace_in_place" | "upgrade" | "roll_back" | "reboot_host" => 20,
+        "start" | "enable_node" | "join" | "replace_in_place" | "upgrade" | "roll_back"
+        | "roll_back_config" | "reboot_host" => 20,
         _ => 3,
     })
 }

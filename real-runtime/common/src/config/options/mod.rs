@@ -16,6 +16,17 @@ pub(super) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     sections().flat_map(|section| section.options.iter().map(|option| (section.name, option.name)))
 }
 
+/// Whether `name` is an option such as `log.level`, or a list of tables such as `listener`.
+pub fn is_option(name: &str) -> bool {
+    match name.split_once('.') {
+        Some(("", _)) => false,
+        parts => {
+            let (section, key) = parts.unwrap_or(("", name));
+            is_repeated(name) || !is_repeated(section) && all().any(|option| option == (section, key))
+        }
+    }
+}
+
 /// The valid keys in `section`. For the top level (`""`), this includes the section names.
 pub(super) fn names(section: &str) -> Vec<&'static str> {
     let options = all().filter(|(other, _)| *other == section).map(|(_, name)| name);
