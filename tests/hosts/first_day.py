@@ -178,6 +178,25 @@ def check_single_node() -> None:
     report("one host gives a single node")
 
 
+def check_both_ip_versions() -> None:
+    """SSH reaches lab-1 by IPv6, at a name that means loopback there. The others have IPv4 addresses."""
+    shutil.rmtree("lab")
+    boot(1, 2, 3, 4)
+    for host in [1, 2, 4, 9]:
+        namespace = f"{os.environ['HOSTS']}-{host}"
+        succeed(f"ip -n {namespace} address add 2001:db8::{host}/64 dev eth0 nodad")
+    print(succeed("quorate deploy lab by-ipv6 lab-2 lab-3 --yes"))
+    succeed("quorate add-host lab lab-4 --yes")
+    succeed("quorate add-sensor lab dual")
+    settings = json.loads(Path("dual/sensor.json").read_text())
+    assert sorted(settings["brokers"]) == [f"192.0.2.{host}:8883" for host in [1, 2, 3, 4]], settings
+    login = f"-u dual -P {settings['password']} --cafile lab/certs/ca.crt"
+    for address in [f"{network}{host}" for network in ["192.0.2.", "2001:db8::"] for host in [1, 2, 4]]:
+        succeed(f"mosquitto_pub -h {address} -p 8883 {login} -q 1 -t lab/dual/reading -m 1")
+    assert query("health --url https://[2001:db8::4]:9883")["is_ready"]
+    report("hosts with both kinds of address serve both")
+
+
 def main() -> None:
     Path("../sudo-password").write_text("open sesame\n")
     boot_lab()
@@ -194,6 +213,7 @@ def main() -> None:
     assert archive["policy"]["deletions"] == [], archive
     check_existing_cluster()
     check_single_node()
+    check_both_ip_versions()
 
 
 if __name__ == "__main__":

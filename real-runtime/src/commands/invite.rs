@@ -106,7 +106,7 @@ pub(super) fn token(
         Some(connection) => members::current_addresses(connection)?,
         None => cluster.member_addresses().into_iter().map(|(node, address)| (node.0, address)).collect(),
     };
-    let name = format!("node-{}", host.replace(':', "-"));
+    let name = certificate_name(new_host);
     let names = vec![format!("{name},{}", host.trim_end_matches('.'))];
     certs::issue(&CertsArgs::new(&certs, names), &|_| Ok(()))?;
     let read = |file: &str| {
@@ -130,6 +130,10 @@ pub(super) fn token(
     };
     saved_connection::add_node(folder, &new_host.at(token.ports.monitoring))?;
     Ok(token.encode())
+}
+
+pub(super) fn certificate_name(host: &Host) -> String {
+    format!("node-{}", host.to_string().replace(':', "-"))
 }
 
 fn check_ca_key(folder: &Path) -> Result<(), Failure> {

@@ -1,14 +1,15 @@
 //! Chooses the address of a new node, and resolves it on its host.
 
 use super::host::{RemoteHost, unknown_address};
-use super::lab::HostSpec;
+use super::lab::{DeploymentDir, HostSpec};
 use super::program::ClusterBinaries;
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
 use std::net::IpAddr;
 
 /// Gives `host` the host name in the user's SSH configuration, unless that means loopback on the host itself. A node
-/// could not listen there, so it then gets the address that SSH has reached.
+/// could not listen there, so it then gets the address that SSH has reached, or the IPv4 address of that interface,
+/// which every sensor can use.
 pub(super) fn choose(
     host: &mut RemoteHost,
     target: &HostSpec,
@@ -16,9 +17,38 @@ pub(super) fn choose(
 ) -> Result<(), Failure> {
     if target.address.is_none() && resolve(host, programs)?.is_none() {
         let reached = host.session.server_address.filter(|address| !address.is_loopback());
-        host.address = reached.ok_or_else(|| unknown_address(host.name()))?.into();
+        let reached = reached.ok_or_else(|| unknown_address(host.name()))?;
+        host.address = reached.into();
+        let ipv4 = other_version(host, programs)?.into_iter().find(IpAddr::is_ipv4);
+        host.address = ipv4.unwrap_or(reached).into();
     }
     Ok(())
+}
+
+/// If the host's address is an IP address, the addresses of the other version on its interface.
+pub(super) fn other_version(
+    host: &mut RemoteHost,
+    programs: &mut ClusterBinaries,
+) -> Result<Vec<IpAddr>, Failure> {
+    match host.address {
+        Host::Number(address) => list(host, programs, &["other-version", &address.to_string()]),
+        Host::Name(_) => Ok(Vec::new()),
+    }
+}
+
+/// Adds the host's other addresses to its certificate `name`.
+pub(super) fn extend_certificate(
+    host: &RemoteHost,
+    lab: &DeploymentDir,
+    name: String,
+) -> Result<(), Failure> {
+    // Without the key, the certificates are the user's own.
+    if host.other_addresses.is_empty() || lab.check_ca_key().is_err() {
+        return Ok(());
+    }
+    let others = host.other_addresses.iter().map(IpAddr::to_string);
+    lab.issue_certificate(&Vec::from_iter([name, host.address.to_string()].into_iter().chain(others)))
+        .map(drop)
 }
 
 /// An IP address on which the host's node would listen, unless others could not connect to it.

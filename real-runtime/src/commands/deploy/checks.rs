@@ -71,6 +71,9 @@ pub(super) fn network(
         })?;
         let used = public.into_iter().chain(is_cluster.then_some(ports.members)).map(|port| (own, port));
         let used = used.chain([([127, 0, 0, 1].into(), ports.monitoring)]);
+        host.other_addresses = addresses::other_version(host, programs)?;
+        let wildcard = (host_step::other_wildcard(own), ports.clients);
+        let used = used.chain((!host.other_addresses.is_empty()).then_some(wildcard));
         let addresses = Vec::from_iter(used.map(|address| SocketAddr::from(address).to_string()));
         let step = Vec::from_iter(["listen"].into_iter().chain(addresses.iter().map(String::as_str)));
         let outcome = host.session.try_run(&step, &[])?;

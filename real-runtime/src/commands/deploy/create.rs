@@ -280,10 +280,11 @@ fn describe(
             (true, false) => "start",
             (true, true) => "keep",
         };
+        let others = String::from_iter(host.other_addresses.iter().map(|other| format!(", {other}")));
         let (memory, disk) = (format_bytes(facts.memory_kib << 10), format_bytes(facts.data_free_kib << 10));
         [
             host.name().to_owned(),
-            host.address.to_string(),
+            host.address.to_string() + &others,
             memory,
             disk,
             format!("{action} {}", founder.version),
@@ -332,6 +333,7 @@ fn install(
     is_restoring: bool,
 ) -> Result<(), Failure> {
     host.report("installing the node")?;
+    addresses::extend_certificate(host, lab, format!("node-{number}"))?;
     let directory = lab.founder_directory(number);
     let unreadable = |error| Failure::run(format!("cannot read {}: {error}", directory.display()));
     for entry in fs::read_dir(&directory).map_err(unreadable)? {

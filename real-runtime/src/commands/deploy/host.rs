@@ -14,6 +14,7 @@ use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use toml::Table;
 
@@ -58,6 +59,8 @@ pub(super) struct RemoteHost {
     pub(super) session: SshSession,
     /// Without an address in the [`HostSpec`], this is provisional until `addresses::choose`.
     pub(super) address: Host,
+    /// For a new node, the addresses of the other IP version at which it also serves clients.
+    pub(super) other_addresses: Vec<IpAddr>,
     pub(super) facts: HostFacts,
     pub(super) ssh: SshConfig,
     /// The version of the new program, once it has run on the host.
@@ -107,7 +110,15 @@ impl RemoteHost {
         let address = target.address.clone().or_else(|| ssh.host_name().parse().ok());
         let address =
             address.or(session.server_address.map(Host::from)).ok_or_else(|| unknown_address(name))?;
-        Ok(RemoteHost { session, address, facts, ssh, staged_version: None, config })
+        Ok(RemoteHost {
+            session,
+            address,
+            other_addresses: Vec::new(),
+            facts,
+            ssh,
+            staged_version: None,
+            config,
+        })
     }
 
     pub(super) fn name(&self) -> &str {

@@ -226,6 +226,7 @@ fn join(cluster: &mut DeployedCluster, host: &mut RemoteHost, options: &[&str]) 
     host.report("joining the cluster")?;
     cluster.lab.hosts.ssh.insert(host.address.to_string(), host.name().to_owned());
     cluster.lab.save()?;
+    addresses::extend_certificate(host, &cluster.lab, invite::certificate_name(&host.address))?;
     let token = invite::token(&cluster.lab.folder, &host.address, 1, None)?;
     host.send_units()?;
     // The token lists the founders, which may all have been replaced.

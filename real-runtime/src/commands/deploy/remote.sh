@@ -225,11 +225,14 @@ install_service() {
     systemctl daemon-reload
 }
 
+# Installs the service with the node's directory, by default the one that `put` has filled, and removes that.
 install_node() {
+    node=${1:-$work/node}
     install_service
-    "$program" install --update "$work/node"
-    rm -r "$work/node"
+    (host_step serve-both-versions "$node/quorate.toml")
+    "$program" install --update "$node"
     sync
+    rm -r "$node"
 }
 
 # Prints the last problems of the service.
@@ -262,10 +265,7 @@ join() {
         [ -e "$folder/quorate.toml.asked" ] || rm -rf "$folder"
         return 1
     fi
-    install_service
-    "$program" install --update "$folder"
-    sync
-    rm -r "$folder"
+    install_node "$folder"
     enable_node restart
 }
 
