@@ -60,7 +60,9 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     as_root(1, "systemctl start quorate-backup")
     fetch, rebuild = commands("guide/recovery.md", "All machines are lost")
     subprocess.run(["bash", "-ec", fetch], check=True)
-    rebuild = rebuild.replace("quorate-20270108T031207Z.backup", max(Path("backups").glob("*.backup")).name)
+    rebuild = rebuild.replace(
+        "quorate-20270108T031207.415Z.backup", max(Path("backups").glob("*.backup")).name
+    )
     wait_for_all_sensors()
     refuse(f"{rebuild.replace('lab-1 lab-2 lab-3', 'lab-4')} --yes", "still runs at", 4)
     for host in HOSTS:

@@ -33,7 +33,7 @@ const AFTER_HELP: &str = "\
     The hosts need Linux with systemd, and SSH as root or as a user with sudo. After an interruption, repeat the \
     command.\n\n\
     Examples:\n  quorate deploy lab lab-1 lab-2 lab-3\n  quorate deploy lab pi@192.168.1.5 --keep 2y\n  \
-    quorate deploy lab lab-1 lab-2 lab-3 --restore backups/quorate-20270108T030000Z.backup";
+    quorate deploy lab lab-1 lab-2 lab-3 --restore backups/quorate-20270108T031207.415Z.backup";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -132,6 +132,7 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
         backup.restore(&mut hosts[0])?;
         hosts.iter_mut().try_for_each(restoring::finish)?;
     }
+    hosts.iter_mut().try_for_each(RemoteHost::await_ready)?;
     if !backup.is_some_and(|backup| backup.has_filters) {
         start_archive(options, &mut hosts)?;
     }
@@ -306,7 +307,7 @@ fn describe(
     ))
 }
 
-/// Installs the missing nodes, starts all, and waits until they are ready.
+/// Installs the missing nodes, and starts all.
 fn start_nodes(
     lab: &DeploymentDir,
     mut founders: Vec<InitialHost>,
@@ -323,7 +324,7 @@ fn start_nodes(
         founder.host.report("starting the node")?;
         founder.host.session.run("start the node", &["enable_node", action], &[])?;
     }
-    founders.into_iter().map(|InitialHost { mut host, .. }| host.await_ready().map(|()| host)).collect()
+    Ok(founders.into_iter().map(|founder| founder.host).collect())
 }
 
 fn install(

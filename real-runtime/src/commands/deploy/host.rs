@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use toml::Table;
 
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const UNITS: [(&str, &str); 4] = [
     ("quorate.service", include_str!("../../../deploy/debian/quorate.service")),
     ("quorate-backup.service", include_str!("../../../deploy/debian/quorate-backup.service")),

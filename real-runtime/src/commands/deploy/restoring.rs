@@ -3,7 +3,8 @@
 //! The nodes are installed with `admin.await_restore`, so returning sensors keep their readings until the backup is
 //! loaded. The option is removed last, and so marks an unfinished rebuild.
 
-use super::host::RemoteHost;
+use super::host::{READY_TIMEOUT, RemoteHost};
+use super::wait_until;
 use crate::commands::backup;
 use crate::commands::output::print_line;
 use quorate_common::calendar::utc_string;
@@ -51,6 +52,10 @@ impl Backup {
         host.report(&format!("copying the backup ({})", format_bytes(self.bytes)))?;
         let file = copy(host, &self.path)?;
         let archive = self.archive.as_ref().map(|path| copy(host, path)).transpose()?;
+        // The nodes are not ready yet, but a listing succeeds once all shards have leaders.
+        wait_until("the new cluster does not form", READY_TIMEOUT, || {
+            Ok(host.admin::<serde_json::Value>(&["sessions", "list", "--limit=1"])?.map(drop))
+        })?;
         host.report("restoring the backup")?;
         let outcome = host.session.try_run(&["load", "restore", &file], &[])?;
         let report = match (outcome.has_succeeded, archive) {
