@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const BYTES_MAX: u64 = 1 << 30;
-/// The name that `uname` prints, the number in an ELF header, and the name for `ci/dist`.
-const PROCESSORS: [(&str, u8, &str); 2] = [("x86_64", 62, "amd64"), ("aarch64", 183, "arm64")];
+/// The name that `uname` prints, and the number in an ELF header.
+const PROCESSORS: [(&str, u8); 2] = [("x86_64", 62), ("aarch64", 183)];
+/// The C library of Debian 10 and RHEL 8. A binary that is linked against it runs on all later systems.
+const OLDEST_GLIBC: &str = "2.28";
 
 struct Binary {
     path: PathBuf,
@@ -46,7 +48,11 @@ impl ClusterBinaries {
                 )));
             }
         }
-        let paths = if given.is_empty() { release_builds() } else { given.to_vec() };
+        let paths = if given.is_empty() {
+            env::current_exe().map_or(Vec::new(), |own| release_builds(&own))
+        } else {
+            given.to_vec()
+        };
         Ok(ClusterBinaries { paths, is_given: !given.is_empty(), loaded: Vec::new() })
     }
 
@@ -77,10 +83,11 @@ impl ClusterBinaries {
                 let library =
                     if host.facts.c_library.is_empty() { "not glibc" } else { &host.facts.c_library };
                 return Err(host.failure(&format!(
-                    "{} does not run there ({}); its C library is {library}, so build on a system that is no newer, and \
-                     pass that binary with --binary",
+                    "{} does not run there ({}); its C library is {library}. Build the program for any glibc from \
+                     {OLDEST_GLIBC} on with {}",
                     path.display(),
-                    outcome.errors
+                    outcome.errors,
+                    build_advice(&host.facts.processor)
                 )));
             }
             version = outcome.output;
@@ -90,10 +97,10 @@ impl ClusterBinaries {
         };
         if !is_given && version != version::text() {
             return Err(Failure::run(format!(
-                "{} has the version {version}, but this program has {}; run `{}`, or choose it with --binary",
+                "{} has the version {version}, but this program has {}; run {}, or choose it with --binary",
                 path.display(),
                 version::text(),
-                build_command(&host.facts.processor)
+                build_advice(&host.facts.processor)
             )));
         }
         host.staged_version = Some(version.to_owned());
@@ -107,8 +114,7 @@ impl ClusterBinaries {
 
     fn find(&mut self, host: &RemoteHost) -> Result<&Binary, Failure> {
         let (processor, bits) = (&host.facts.processor, host.facts.bits);
-        let Some((_, machine, _)) = PROCESSORS.iter().find(|(name, ..)| name == processor && bits == 64)
-        else {
+        let Some((_, machine)) = PROCESSORS.iter().find(|(name, ..)| name == processor && bits == 64) else {
             return Err(host.failure(&format!(
                 "it has a {bits}-bit system on {processor}; install a 64-bit Linux for x86_64 or aarch64"
             )));
@@ -118,14 +124,14 @@ impl ClusterBinaries {
                 .is_ok_and(|it| it.starts_with(b"\x7fELF") && it.ends_with(&[*machine, 0]))
         };
         let Some(path) = self.paths.iter().find(fits) else {
-            let command = build_command(processor);
+            let command = build_advice(processor);
             if self.is_given {
                 return Err(host.failure(&format!(
-                    "no file of --binary is for its processor, {processor}; build one with `{command}`"
+                    "no file of --binary is for its processor, {processor}; build one with {command}"
                 )));
             }
             return Err(host.failure(&format!(
-                "there is no release binary for its processor, {processor}; build one with `{command}` in the \
+                "there is no release binary for its processor, {processor}; build one with {command} in the \
                  repository, and run this program from its directory target, or pass the binary with --binary"
             )));
         };
@@ -148,23 +154,22 @@ fn checksum(path: &Path) -> io::Result<String> {
     }
 }
 
-/// This program if it is a release build, and the release builds in its Cargo target directory.
-fn release_builds() -> Vec<PathBuf> {
-    let Ok(own) = env::current_exe() else { return Vec::new() };
-    let target = own.ancestors().nth(2).unwrap_or(&own);
-    let foreign =
-        PROCESSORS.map(|(name, ..)| target.join(format!("{name}-unknown-linux-gnu/release/quorate")));
-    let native = if cfg!(debug_assertions) { target.join("release/quorate") } else { own.clone() };
-    [native].into_iter().chain(foreign).collect()
+/// The release builds for any C library in the Cargo target directory of `own`, and then the ordinary release build.
+fn release_builds(own: &Path) -> Vec<PathBuf> {
+    let triples = PROCESSORS.map(|(name, _)| format!("{name}-unknown-linux-gnu"));
+    let mut target = own.ancestors().nth(2).unwrap_or(own);
+    if triples.iter().any(|triple| target.ends_with(triple)) {
+        target = target.parent().unwrap_or(target);
+    }
+    let native = if cfg!(debug_assertions) { target.join("release/quorate") } else { own.to_owned() };
+    triples.iter().map(|triple| target.join(triple).join("release/quorate")).chain([native]).collect()
 }
 
-fn build_command(processor: &str) -> String {
-    match PROCESSORS.iter().find(|(name, ..)| *name == processor) {
-        Some((name, _, debian)) if *name != env::consts::ARCH || env::consts::OS != "linux" => {
-            format!("ci/dist {debian}")
-        }
-        _ => "cargo build --release".to_owned(),
-    }
+fn build_advice(processor: &str) -> String {
+    format!(
+        "`cargo zigbuild --release --bin quorate --target {processor}-unknown-linux-gnu.{OLDEST_GLIBC}` \
+         (docs/guide/install.md#for-deployment)"
+    )
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Failure {
@@ -173,14 +178,21 @@ fn unreadable(path: &Path, error: &io::Error) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use super::{build_command, env};
+    use super::{Path, build_advice, release_builds};
 
     #[test]
-    #[cfg(target_os = "linux")]
-    fn another_processor_needs_a_cross_build() {
-        let (foreign, command) =
-            if env::consts::ARCH == "x86_64" { ("aarch64", "arm64") } else { ("x86_64", "amd64") };
-        assert_eq!(build_command(foreign), format!("ci/dist {command}"));
-        assert_eq!(build_command(env::consts::ARCH), "cargo build --release");
+    fn the_builds_for_any_c_library_come_first_from_wherever_the_program_runs() {
+        for own in ["/t/debug/quorate", "/t/release/quorate", "/t/x86_64-unknown-linux-gnu/release/quorate"] {
+            let expected =
+                ["x86_64", "aarch64"].map(|name| format!("/t/{name}-unknown-linux-gnu/release/quorate"));
+            assert_eq!(release_builds(Path::new(own))[..2], expected.each_ref().map(Path::new));
+        }
+    }
+
+    #[test]
+    fn the_advice_is_the_command_of_the_guide() {
+        let advice = build_advice("x86_64");
+        let command = advice.split('`').nth(1).expect("a command");
+        assert!(include_str!("../../../../docs/guide/install.md").contains(command));
     }
 }
