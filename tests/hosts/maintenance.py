@@ -117,7 +117,7 @@ def main() -> None:
 
     shutil.rmtree("lab")
     subprocess.run(
-        ["bash", "-ec", "\n".join(commands("reference/deploy.md", "A lost directory"))], check=True
+        ["bash", "-ec", "\n".join(commands("guide/deploy.md", "A lost directory"))], check=True
     )
     interrupt_each_step("quorate add-host lab lab-4 --yes")
     members = query("members")

@@ -188,7 +188,7 @@ fn parse_removal(option: &str) -> Result<OptionEdit, String> {
     }
     if FIXED.contains(&option) {
         return Err(
-            "this option cannot change one host at a time; see docs/reference/deploy.md#changing-options"
+            "this option cannot change one host at a time; see docs/guide/operations.md#change-an-option"
                 .to_owned(),
         );
     }

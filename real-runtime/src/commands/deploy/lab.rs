@@ -17,7 +17,7 @@ use std::str::FromStr;
 pub(super) const CONFIG_FILE: &str = "quorate.toml";
 const HOSTS_FILE: &str = "hosts.toml";
 const FILE_BYTES_MAX: u64 = 16 << 20;
-pub(super) const LOST_ADVICE: &str = "if that directory is lost, see docs/guide/deploy.md#keep-the-directory";
+pub(super) const LOST_ADVICE: &str = "if that directory is lost, see docs/guide/deploy.md#a-lost-directory";
 
 /// A host on the command line: `[USER@]HOST[=ADDRESS]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -185,7 +185,7 @@ impl DeploymentDir {
             true => Ok(()),
             false => Err(Failure::run(format!(
                 "{} is missing, and must sign the nodes' certificates; put it back, or see \
-                 docs/reference/deploy.md#a-lost-directory",
+                 docs/guide/deploy.md#a-lost-directory",
                 key.display()
             ))),
         }

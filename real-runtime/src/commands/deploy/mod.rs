@@ -1,5 +1,5 @@
 //! The commands that set up and maintain hosts over SSH: `deploy`, `upgrade`, `configure`, `renew`, `reboot`,
-//! `add-host` and `replace-host`. See `docs/reference/deploy.md`.
+//! `add-host` and `replace-host`. See `docs/guide/deploy.md`.
 //!
 //! Each command locks its hosts, checks them, shows its plan, and then runs steps that can be repeated. It derives
 //! the remaining steps from the state of the hosts, so an interrupted command needs no cleanup. It talks to a node
