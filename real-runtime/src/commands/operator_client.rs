@@ -60,8 +60,8 @@ pub(crate) fn explain_expiry(path: &Path, failure: &Failure) -> Option<Failure> 
     let config = ConfigSource::read(path).ok()?.for_admin_command().checked().ok()?;
     let expiries = TlsKeys::load(&config).ok()?.expiries();
     Some(Failure::run(format!(
-        "{} has expired, so the members accept no new connection; renew it with `quorate certs` \
-         (docs/guide/security.md), or correct this host's clock ({failure})",
+        "{} has expired, so the members accept no new connection; renew it with `quorate renew` or \
+         `quorate certs` (docs/guide/security.md), or correct this host's clock ({failure})",
         expiries.blocking_members(SystemTime::now())?.file.display()
     )))
 }

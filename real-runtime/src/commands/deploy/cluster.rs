@@ -54,33 +54,19 @@ pub(super) struct DeployedCluster {
 }
 
 impl DeployedCluster {
-    /// Asks the first host that responds for the members. The host at `avoided` is not contacted.
+    /// A cluster whose members are not known yet.
+    pub(super) fn new(lab: DeploymentDir, sudo: SudoPassword) -> Self {
+        DeployedCluster { lab, sudo, members: Vec::new(), hosts: Vec::new(), unreachable: Vec::new() }
+    }
+
+    /// A cluster with its members. The host at `avoided` is not contacted.
     pub(super) fn find(
         lab: DeploymentDir,
         sudo: SudoPassword,
         avoided: Option<&Host>,
     ) -> Result<Self, Failure> {
-        let (mut cluster, mut errors) = (
-            DeployedCluster { lab, sudo, members: Vec::new(), hosts: Vec::new(), unreachable: Vec::new() },
-            Vec::new(),
-        );
-        for address in cluster.lab.known_addresses()?.iter().filter(|address| Some(*address) != avoided) {
-            let index = match cluster.connect(address) {
-                Err(error) if cluster.unreachable.iter().any(|(other, _)| other == address) => {
-                    errors.push(error.to_string());
-                    continue;
-                }
-                // Trying the other hosts could take the locks that another run needs next.
-                result => result?,
-            };
-            match list_members(&mut cluster.hosts[index]) {
-                Ok(members) => {
-                    cluster.hosts.retain(|host| members.iter().any(|member| member.address == host.address));
-                    return Ok(DeployedCluster { members, ..cluster });
-                }
-                Err(error) => errors.push(error.to_string()),
-            }
-        }
+        let mut cluster = Self::new(lab, sudo);
+        let Err(errors) = cluster.ask_for_members(avoided)? else { return Ok(cluster) };
         // An outdated release may be unable to list its members.
         outdated::check(&mut cluster.hosts, &cluster.lab.folder)?;
         Err(Failure::run(match errors.is_empty() {
@@ -90,6 +76,33 @@ impl DeployedCluster {
                 errors.join("\n  ")
             ),
         }))
+    }
+
+    /// Takes the members from the first host that lists them. The inner error has the reason of each host.
+    pub(super) fn ask_for_members(
+        &mut self,
+        avoided: Option<&Host>,
+    ) -> Result<Result<(), Vec<String>>, Failure> {
+        let mut errors = Vec::new();
+        for address in self.lab.known_addresses()?.iter().filter(|address| Some(*address) != avoided) {
+            let index = match self.connect(address) {
+                Err(error) if self.unreachable.iter().any(|(other, _)| other == address) => {
+                    errors.push(error.to_string());
+                    continue;
+                }
+                // Trying the other hosts could take the locks that another run needs next.
+                result => result?,
+            };
+            match list_members(&mut self.hosts[index]) {
+                Ok(members) => {
+                    self.hosts.retain(|host| members.iter().any(|member| member.address == host.address));
+                    self.members = members;
+                    return Ok(Ok(()));
+                }
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        Ok(Err(errors))
     }
 
     /// Connects to the host at `address` unless that has happened, and returns its index in `hosts`.

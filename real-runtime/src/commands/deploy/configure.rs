@@ -134,7 +134,7 @@ fn apply(
         cluster.hosts[index].session.run("change its configuration", &["change_config"], &[])?;
     }
     let host = &mut cluster.hosts[index];
-    if !member.is_live || reload(host, member.node).map_err(|cause| roll_back(host, &cause))? {
+    if !member.is_live || reload(host).map_err(|cause| roll_back(host, &cause))? {
         cluster.await_safe_to_stop(member.node, existing.timeout())?;
         let host = &mut cluster.hosts[index];
         host.report(&format!("restarting node {}", member.node))?;
@@ -149,8 +149,8 @@ fn apply(
 }
 
 /// Returns whether an option needs a restart.
-fn reload(host: &mut RemoteHost, node: u32) -> Result<bool, Failure> {
-    let changes = host.reload(node)?.changes;
+fn reload(host: &mut RemoteHost) -> Result<bool, Failure> {
+    let changes = host.reload()?.changes;
     for change in changes.iter().filter(|change| change.effect == ReloadEffect::Overridden) {
         warn(&format!("{}: a setting of `quorate limits` overrides {}", host.name(), change.option));
     }

@@ -8,8 +8,10 @@ use super::sudo::SudoPassword;
 use super::{POLL_INTERVAL, wait_until};
 use crate::commands::install;
 use crate::commands::output::print_line;
+use broker_core::ids::NodeId;
 use quorate_common::address::Host;
 use quorate_common::admin_types::v1::access::{NodeReload, ReloadReport};
+use quorate_common::config::configured_id;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use serde::Deserialize;
@@ -217,12 +219,17 @@ impl RemoteHost {
         })
     }
 
-    /// Makes the nodes reload their files, and returns the report of this host's `node`.
-    pub(super) fn reload(&mut self, node: u32) -> Result<NodeReload, Failure> {
+    /// Makes the nodes reload their files, and returns the report of this host's node.
+    pub(super) fn reload(&mut self) -> Result<NodeReload, Failure> {
         // The command also fails if another member does not respond.
         let outcome = self.session.try_run(&["admin", "config", "reload", "--json"], &[])?;
         let reports = serde_json::from_str::<ReloadReport>(&outcome.output).map_or(Vec::new(), |it| it.nodes);
-        match reports.into_iter().find(|report| report.node == node || self.is_standalone()) {
+        // A node that has rejoined by itself has another ID than its file.
+        let own = self.option("cluster.node").and_then(|node| u32::try_from(node.as_integer()?).ok());
+        let is_own = |report: &NodeReload| {
+            own.is_none_or(|own| configured_id(NodeId(own)) == configured_id(NodeId(report.node)))
+        };
+        match reports.into_iter().find(is_own) {
             Some(report) if report.errors.is_empty() => Ok(report),
             report => {
                 let cause = report.map_or(outcome.errors, |report| report.errors.join("; "));

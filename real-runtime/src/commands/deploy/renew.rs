@@ -10,6 +10,7 @@ use crate::commands::admin::render::table;
 use crate::commands::output::print_line;
 use broker_core::time::WallTime;
 use clap::Args;
+use quorate_common::address::Host;
 use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
@@ -40,38 +41,57 @@ struct InstalledCertificate {
 pub(in crate::commands) fn execute(RenewOptions { existing }: &RenewOptions) -> Result<(), Failure> {
     let lab = existing.lab()?;
     lab.check_ca_key()?;
-    let mut cluster = DeployedCluster::find(lab, existing.access.sudo()?, None)?;
+    let mut cluster = DeployedCluster::new(lab, existing.access.sudo()?);
+    // With expired certificates, no node can list the members.
+    let is_listed = cluster.ask_for_members(None)?.is_ok();
+    let addresses = if is_listed { member_addresses(&cluster) } else { cluster.lab.known_addresses()? };
     // The others are renewed without a lost host, because replacing it needs a working cluster.
     let (mut found, mut rows, mut missed) = (Vec::new(), Vec::new(), Vec::new());
-    for member in cluster.members.clone() {
-        let inspected = cluster.connect(&member.address).and_then(|index| {
+    for address in &addresses {
+        let inspected = cluster.connect(address).and_then(|index| {
             inspect(&mut cluster.hosts[index], &cluster.lab).map(|certificate| (index, certificate))
         });
         match inspected {
             Ok((index, certificate)) => {
                 let name = cluster.hosts[index].name().to_owned();
                 rows.push([name, certificate.names.join(", "), certificate.valid_until.clone()]);
-                found.push((index, member.node, certificate));
+                found.push((index, certificate));
             }
             Err(error) => missed.push(error.to_string()),
         }
     }
     if !found.is_empty() {
         print_line(&format!("\n{}", table(["host", "names", "valid until"], rows)))?;
-        missed.iter().for_each(|error| super::warn(error));
         let count = counted(found.len() as u64, "certificate");
         existing.confirmation.ask(&format!("renew {count} for {DAYS} days, without a restart"))?;
         cluster.lab.save()?;
     }
-    for (index, node, certificate) in &found {
-        renew(&mut cluster.hosts[*index], *node, certificate, &cluster.lab)?;
+    for (index, certificate) in &found {
+        renew(&mut cluster.hosts[*index], certificate, &cluster.lab)?;
     }
     if !missed.is_empty() {
-        let (renewed, count) = (found.len(), cluster.members.len());
+        let (renewed, count) = (found.len(), addresses.len());
         return Err(Failure::run(format!("renewed {renewed} of {count} nodes:\n  {}", missed.join("\n  "))));
     }
-    found.iter().try_for_each(|(index, ..)| cluster.hosts[*index].await_ready())?;
-    print_line(&format!("all nodes serve with new certificates, which are valid for {DAYS} days"))
+    cluster
+        .hosts
+        .iter_mut()
+        .filter(|host| host.facts.running.is_some())
+        .try_for_each(RemoteHost::await_ready)?;
+    // The directory can be older than a member.
+    if !is_listed
+        && cluster.ask_for_members(None)?.is_ok()
+        && let Some(other) = member_addresses(&cluster).iter().find(|member| !addresses.contains(member))
+    {
+        return Err(Failure::run(format!(
+            "there is a further member at {other}; repeat the command to renew it"
+        )));
+    }
+    print_line(&format!("all nodes have new certificates, which are valid for {DAYS} days"))
+}
+
+fn member_addresses(cluster: &DeployedCluster) -> Vec<Host> {
+    cluster.members.iter().map(|member| member.address.clone()).collect()
 }
 
 fn inspect(host: &mut RemoteHost, lab: &DeploymentDir) -> Result<InstalledCertificate, Failure> {
@@ -98,12 +118,7 @@ fn inspect(host: &mut RemoteHost, lab: &DeploymentDir) -> Result<InstalledCertif
     Ok(InstalledCertificate { paths: [path, key_path], names, valid_until })
 }
 
-fn renew(
-    host: &mut RemoteHost,
-    node: u32,
-    old: &InstalledCertificate,
-    lab: &DeploymentDir,
-) -> Result<(), Failure> {
+fn renew(host: &mut RemoteHost, old: &InstalledCertificate, lab: &DeploymentDir) -> Result<(), Failure> {
     host.report("renewing the certificate")?;
     // The key is new if this copy of the directory is older than the node.
     let issued = lab.issue_certificate(&old.names)?;
@@ -111,7 +126,7 @@ fn renew(
     host.put("renewed", "key", issued.key.as_bytes())?;
     host.session.run("store the certificate", &["replace_certificate", &old.paths[0], &old.paths[1]], &[])?;
     match host.facts.running {
-        Some(_) => host.reload(node).map(drop),
-        None => host.session.run("start the node", &["start", "start"], &[]).map(drop),
+        Some(_) => host.reload().map(drop),
+        None => host.report("its node is stopped, and loads the certificate when it starts"),
     }
 }
