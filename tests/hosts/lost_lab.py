@@ -1,7 +1,7 @@
 """Rebuilds a lab from its directory and a backup, under reference sensors.
 
-Each command is interrupted at every step. The archive must lack only what the lost hosts had acknowledged after the
-backup.
+Each command is interrupted at every step. The archive must lack only what the lost hosts had
+acknowledged after the backup.
 """
 
 import io
@@ -52,7 +52,7 @@ def wait_for_all_sensors() -> None:
 
 
 def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
-    """Returns the command that has rebuilt the lab, the readings before the backup, and the time of the loss."""
+    """Returns the command for the rebuild, the readings before the backup, and the time of the loss."""
     wait_for_all_sensors()
     boot(2)
     succeed("quorate replace-host lab lab-2 --yes")

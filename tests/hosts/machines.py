@@ -94,7 +94,7 @@ def add_users(program: str) -> None:
 
 @contextmanager
 def fleet() -> Generator[None]:
-    """Runs the reference sensors. In the end they deliver their buffers, and count their readings in sent.json."""
+    """Runs the reference sensors, which finally empty their buffers and write their counts to sent.json."""
     arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
     sensors = subprocess.Popen(
         ["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL

@@ -116,9 +116,7 @@ def main() -> None:
     check_archive()
 
     shutil.rmtree("lab")
-    subprocess.run(
-        ["bash", "-ec", "\n".join(commands("guide/deploy.md", "A lost directory"))], check=True
-    )
+    subprocess.run(["bash", "-ec", "\n".join(commands("guide/deploy.md", "A lost directory"))], check=True)
     interrupt_each_step("quorate add-host lab lab-4 --yes")
     members = query("members")
     assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], (

@@ -20,6 +20,8 @@ fn common_mistakes_get_advice() {
         ("deploy pi@one pi@two pi@three", "the first argument is a directory"),
         ("deploy one two three", "after the directory (one)"),
         ("upgrade nowhere", "is not the directory of `quorate deploy`"),
+        ("configure lab log.levle=debug", "no such option"),
+        ("renew nowhere", "is not the directory of `quorate deploy`"),
         ("passwd --stdin alice passwords", "the file comes first"),
         ("add-sensor lab", "name the sensor"),
         ("add-sensor lab a/b", "letters, digits"),
@@ -86,4 +88,7 @@ fn an_added_sensor_gets_a_rule_and_its_readings_reach_the_archive() {
     }
     let _sensor = Process::start(&mut dir.program(python, "freezer/paho_sensor.py"));
     eventually(|| in_lab("export").contains("lab/freezer/reading"));
+
+    dir.write("freezer/sensor.json", "{");
+    dir.run("add-sensor lab freezer").assert_error(1, "sensor.json is not valid JSON");
 }
