@@ -10,8 +10,8 @@ use tests::{FinishedProcess, Workdir, await_ready, eventually, free_address, run
 const OPTIONS: [&str; 5] = ["--connection", "--config", "--url", "--token-file", "--ca-file"];
 
 /// The commands that do not administer a running cluster.
-const LOCAL: &str = "deploy upgrade reboot add-host replace-host dev prepare install serve config check join passwd certs import-mosquitto \
-                     import-acl bench completions man";
+const LOCAL: &str = "deploy upgrade configure renew reboot add-host replace-host dev prepare install serve config check \
+                     join passwd certs import-mosquitto import-acl bench completions man";
 
 fn run_with_variable(dir: &Workdir, file: &str, line: &str) -> FinishedProcess {
     run(dir.command(line).env("QUORATE_CONNECTION", file))
