@@ -71,7 +71,10 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
     });
     let mut found: BTreeSet<DropCandidate> =
         expected.map(|expected| (EnqueueEvidence::Certain, expected.sent, expected.tag)).collect();
-    let delivered: BTreeSet<MessageId> = model.deliveries.iter().flatten().filter_map(|it| it.tag).collect();
+    let mut first_deliveries: BTreeMap<MessageId, RecordIndex> = BTreeMap::new();
+    for (tag, index) in model.deliveries.iter().flatten().filter_map(|it| Some((it.tag?, it.index))) {
+        first_deliveries.entry(tag).and_modify(|first| *first = index.min(*first)).or_insert(index);
+    }
     let published = model.published.values().filter(|it| it.refused.is_none()).map(|it| {
         let is_due_will = it.will_of.map(|conn| &model.conns[&conn]).is_some_and(|conn| {
             conn.accepted().is_some()
@@ -79,13 +82,15 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
                 && conn.left.is_none_or(|(_, it)| it.reason != 0)
         });
         let is_kept = it.expiry_s.is_none() && (it.qos != QoS::AtMostOnce || model.queues_qos0(it));
-        let is_stored = is_kept && (it.acknowledged.is_some() || is_due_will || delivered.contains(&it.tag));
+        let delivered = first_deliveries.get(&it.tag).copied();
+        let is_stored = is_kept && (it.acknowledged.is_some() || is_due_will || delivered.is_some());
         let closed = it.will_of.and_then(|conn| model.conns[&conn].closed).map(|(index, ..)| index);
-        let stored = is_stored.then_some(it.acknowledged.or(closed).unwrap_or(RecordIndex::MAX));
+        let stored = it.acknowledged.or(closed).or(delivered).filter(|_| is_stored);
         (it.tag, it.topic.clone(), it.first().index, stored)
     });
     let commands = model.faults.admin.messages().filter_map(|(request, it)| {
-        Some((it.tag?, TopicName::parse(it.topic.into()).ok()?, request.submitted, Some(RecordIndex::MAX)))
+        let stored = request.acknowledged().map_or(RecordIndex::MAX, |(index, _)| index);
+        Some((it.tag?, TopicName::parse(it.topic.into()).ok()?, request.submitted, Some(stored)))
     });
     let messages: Vec<_> = published.chain(commands).collect();
     let sessions = || {
