@@ -1,6 +1,7 @@
 //! Checks that a publish is not acknowledged if all who want it must drop it (checker 99).
 
 use super::cases::is_judged;
+use super::causes::is_bridged;
 use super::{Checker, Violation, if_durable};
 use crate::model::{Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::event::DropReason;
@@ -61,7 +62,10 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
             !model.faults.has_single_session_store() && owners().any(|(lifetime, _)| is_remote(lifetime))
                 => "the queue may be at another node",
         );
-        let is_taken = || subs.iter().any(|(lifetime, sub)| may_take(model, lifetime, sub, message, acknowledged));
+        let is_taken = || {
+            is_taken_by_bridge(model, message)
+                || subs.iter().any(|(lifetime, sub)| may_take(model, lifetime, sub, message, acknowledged))
+        };
         (is_judged && !is_taken()).then(|| {
             let what = format!(
                 "{tag} was acknowledged, although the full queue of '{queue}' dropped it and nobody else took it"
@@ -69,6 +73,14 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
             Violation::at(model, acknowledged, what).about(tag).after([sent, *index])
         })
     })
+}
+
+fn is_taken_by_bridge(model: &Model<'_>, message: &Publication<'_>) -> bool {
+    let mut drops = model.drops.iter().filter(|((queue, tag), _)| {
+        *tag == message.tag && queue.is_some_and(|queue| queue.starts_with("$bridge/"))
+    });
+    is_bridged(model, &message.topic)
+        && !drops.any(|(_, drops)| drops.iter().any(|(_, reason)| *reason == DropReason::QueueFull))
 }
 
 /// Whether `lifetime` ever lacked the permission to read a message that one of its subscriptions matches.

@@ -95,7 +95,7 @@ pub(super) fn follows_refusal(
 
 /// Whether the queue of a bridge of the first site takes `topic`. That site is also judged on its own, with the
 /// bridge's rules but without the other sites.
-fn is_bridged(model: &Model<'_>, topic: &TopicName) -> bool {
+pub(in crate::checkers) fn is_bridged(model: &Model<'_>, topic: &TopicName) -> bool {
     if let Some(bridges) = BridgeHistory::of(model) {
         return bridges.map(topic.as_str(), 0, 1).is_some();
     }

@@ -28,7 +28,7 @@ mod responses;
 use super::{Checker, Verdict};
 use conditions::FaultIndex;
 pub(super) use drops::first_unjustified_drop;
-pub(super) use full_queues::{may_have_refused, may_refuse_operator};
+pub(super) use full_queues::{is_bridged, may_have_refused, may_refuse_operator};
 
 /// Exemptions:
 /// - A refusal is justified if its cause held at any time between CONNECT and CONNACK.
