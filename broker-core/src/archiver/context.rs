@@ -37,10 +37,10 @@ pub(super) struct Findings {
     pub(super) repair_error: Option<(NodeId, CopyError)>,
     /// A complete copy whose settled hours differ from this one's.
     pub(super) differs_from: Option<NodeId>,
-    /// The file's epoch and the version of its gaps in the last round of comparisons.
-    pub(super) compared: Option<(u32, u64)>,
-    /// The time up to which a query waits for that round.
-    pub(super) awaited_until: Instant,
+    /// The start of the last round of comparisons that has ended.
+    pub(super) compared_at: Option<Instant>,
+    /// The arrival and the deadline of the last query that waits for a round of its own.
+    pub(super) awaited: Option<(Instant, Instant)>,
     /// The latest gap that no copy could fill, and when this node has found that out.
     pub(super) new_gap: Option<(ArchiveGap, Instant)>,
     /// Whether a query has failed, so that the scrub should start now.

@@ -12,7 +12,7 @@ use crate::base::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Poll, ready};
 
-/// The pause between two rounds while a query waits for the first one.
+/// The pause between two rounds while a query waits.
 const AWAITED_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -39,6 +39,7 @@ pub(super) struct Repair {
 
 /// One comparison with each member.
 struct Round {
+    began: Instant,
     /// The remaining members.
     members: Vec<NodeId>,
     /// With whether it covers all hours.
@@ -64,10 +65,6 @@ impl Repair {
             return Poll::Pending;
         }
         self.last_round_at = cx.turn.now;
-        // A query may be waiting for the first round.
-        if !round.is_premature {
-            cx.turn.needs_pass |= std::mem::replace(&mut cx.findings.compared, self.version) != self.version;
-        }
         cx.findings.repair_error = round.error;
         cx.findings.differs_from = round.differs_from;
         let own = cx.turn.own;
@@ -77,6 +74,11 @@ impl Repair {
         else {
             return Poll::Ready(());
         };
+        // A query may be waiting for this round.
+        if !round.is_premature {
+            cx.findings.compared_at = Some(round.began);
+            cx.turn.needs_pass |= cx.findings.awaited.is_some_and(|(_, deadline)| cx.turn.now < deadline);
+        }
         self.deferred.drain(..).for_each(|theirs| file.reconcile_with_member(&theirs));
         file.extend_final_gaps(&self.were_open, &self.answers);
         if file.has_open_gap()
@@ -121,7 +123,10 @@ impl Repair {
             *self = Repair { version, last_round_at, ..Repair::default() };
         }
         let mut pause = if is_urgent { interval() / 15 } else { interval() };
-        if cx.turn.now < cx.findings.awaited_until && cx.findings.compared != version {
+        if let Some((since, deadline)) = cx.findings.awaited
+            && cx.turn.now < deadline
+            && cx.findings.compared_at < Some(since)
+        {
             pause = pause.min(AWAITED_PAUSE);
         }
         if self.last_round_at > Instant::ZERO || !is_urgent {
@@ -133,7 +138,14 @@ impl Repair {
         let mut members = cx.members();
         members.retain(|it| *it != cx.turn.own && (cx.is_reachable(*it) || policy.holders.contains(&it.0)));
         members.reverse();
-        Poll::Ready(Round { members, current: None, error: None, differs_from: None, is_premature: false })
+        Poll::Ready(Round {
+            began: cx.turn.now,
+            members,
+            current: None,
+            error: None,
+            differs_from: None,
+            is_premature: false,
+        })
     }
 
     fn poll_members(&mut self, cx: &mut ArchiveContext<'_>, round: &mut Round) -> Poll<()> {

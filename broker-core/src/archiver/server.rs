@@ -31,7 +31,7 @@ const QUERY_BARRIER_TIMEOUT: Duration = Duration::from_secs(8);
 const QUERY_WAIT: Duration = Duration::from_secs(2);
 /// How long a call waits for the next chunk, before the reply tells the caller to ask again.
 const CHUNK_WAIT: Duration = Duration::from_secs(5);
-/// How long a query waits for a copy's first comparison after the start of a filter.
+/// How long a query waits for a round of comparisons, while the start of a filter has left an open gap.
 const START_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -187,16 +187,15 @@ impl ServedCall {
             }
             Call::Prepare { period, is_brief } => {
                 cx.holder_policy().ok_or(CopyError::NotHolder)?;
-                // A copy that subscribed earlier has some readings from before a filter's start.
+                // A copy that subscribed earlier has some readings from before a filter's start, and may have
+                // returned since the last round.
                 let is_starting = |file: &OpenFile| {
-                    file.has_open_gap()
-                        && !file.is_fetching()
-                        && cx.findings.compared != Some((file.epoch, file.gap_version))
+                    file.has_open_gap() && !file.is_fetching() && cx.findings.compared_at < Some(received_at)
                 };
                 if self.flush.is_none() && cx.copy.file().is_some_and(is_starting) {
                     let deadline = received_at + START_WAIT;
-                    cx.turn.needs_pass |= cx.findings.awaited_until < deadline;
-                    cx.findings.awaited_until = cx.findings.awaited_until.max(deadline);
+                    cx.turn.needs_pass |= cx.findings.awaited < Some((received_at, deadline));
+                    cx.findings.awaited = cx.findings.awaited.max(Some((received_at, deadline)));
                     ready!(cx.turn.poll_until(ArchiveTimer::Query, deadline));
                 }
                 let timeout = if *is_brief { BRIEF_BARRIER_TIMEOUT } else { QUERY_BARRIER_TIMEOUT };
