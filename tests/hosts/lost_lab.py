@@ -6,6 +6,7 @@ acknowledged after the backup.
 
 import io
 import json
+import re
 import shutil
 import subprocess
 from datetime import UTC, datetime
@@ -27,6 +28,7 @@ from machines import (
     query,
     refuse,
     report,
+    run,
     succeed,
     wait_until,
 )
@@ -76,6 +78,11 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     shutil.copytree("saved", "backups", ignore=shutil.ignore_patterns("archive-*"))
     refuse(f"{rebuild} --yes", "is missing", *HOSTS)
     shutil.copytree("saved", "backups", dirs_exist_ok=True)
+    refuse("quorate deploy lab lab-1 lab-2 lab-3 --restore other.backup --yes", "another cluster", *HOSTS)
+    plan = run(rebuild).stdout
+    counts = re.search(rf"with {SENSORS} users and ([\d,]+) readings; its archive \w+ is that of lab", plan)
+    assert counts and int(counts[1].replace(",", "")) >= len(before_backup), plan
+    report(counts[0])
     interrupt_each_step(f"{rebuild} --yes")
     wait_for_all_sensors()
     assert "await_restore" not in as_root(3, "cat /etc/quorate/quorate.toml")
@@ -113,6 +120,9 @@ def rebuild_elsewhere(rebuild: str) -> None:
 
 def main() -> None:
     boot(*HOSTS, 4)
+    succeed("quorate deploy other lab-4 --yes")
+    succeed("quorate backup --connection other/connection.toml other.backup")
+    boot(4)
     succeed("quorate deploy lab lab-1 lab-2 lab-3 --yes")
     identity = [Path("lab", name).read_text() for name in ["certs/ca.crt", "admin-token"]]
     add_users("quorate")

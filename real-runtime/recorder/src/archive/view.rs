@@ -146,6 +146,16 @@ impl ArchiveReader {
         }
     }
 
+    /// The number of readings.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn readings(&self) -> Result<u64, FileError> {
+        let mut staged = Vec::new();
+        let hours = self.read(|tables| tables.staged(&mut staged).and_then(|()| tables.all_hours()))?;
+        Ok(staged.len() as u64 + hours.values().map(|digest| digest.0.unsigned_abs()).sum::<u64>())
+    }
+
     /// Compares the rows of the hours in `range` with their digests.
     pub(super) fn verify(&self, range: Range<i64>) -> Result<(), FileError> {
         self.read(|tables| tables.verify(range))

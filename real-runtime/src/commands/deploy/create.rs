@@ -92,7 +92,7 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     let mut lab = DeploymentDir::read(&options.folder)?;
     let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
     let backup =
-        options.restore.as_ref().map(|path| Backup::verify(path, !options.no_archive)).transpose()?;
+        options.restore.as_ref().map(|path| Backup::verify(path, !options.no_archive, &lab)).transpose()?;
     let mut founders = inspect(options, &lab, &mut programs)?;
     let addresses = Vec::from_iter(founders.iter().map(|founder| founder.host.address.clone()));
     let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
@@ -133,9 +133,12 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
         hosts.iter_mut().try_for_each(restoring::finish)?;
     }
     hosts.iter_mut().try_for_each(RemoteHost::await_ready)?;
-    if !backup.is_some_and(|backup| backup.has_filters) {
-        start_archive(options, &mut hosts)?;
-    }
+    let archive_id = match backup.and_then(|backup| backup.archive_id) {
+        None => start_archive(options, &mut hosts)?,
+        restored => restored,
+    };
+    lab.hosts.archives.extend(archive_id);
+    lab.save()?;
     hosts[0].report("taking the first backup")?;
     hosts[0].session.run("take a backup", &["run_backup_service"], &[])?;
     let (folder, dashboard) = (lab.folder.display(), addresses[0].at(ports.monitoring));
@@ -293,13 +296,10 @@ fn describe(
     };
     let topics = if options.archive == "#" { "all topics" } else { &options.archive };
     let archive = match backup {
-        Some(backup) if backup.has_filters => "the topics of the lost cluster".to_owned(),
+        Some(backup) if backup.archive_id.is_some() => "the topics of the lost cluster".to_owned(),
         _ => format!("{topics}, kept {}", retention::describe(options.keep)),
     };
-    let restored = backup.map(|backup| {
-        let readings = if options.no_archive { ", without its readings" } else { "" };
-        format!("the backup of {}{readings}", backup.taken)
-    });
+    let restored = backup.map(|backup| backup.description.clone());
     let settings = plan::settings(config, &lab.folder.join("certs"), &archive, restored)?;
     Ok(format!(
         "\n{}\n{settings}",
@@ -354,11 +354,11 @@ fn install(
 }
 
 /// Adds the filter unless the cluster has an archive, and sends a reading from the first node to the last copy.
-fn start_archive(options: &CreateOptions, hosts: &mut [RemoteHost]) -> Result<(), Failure> {
+/// Returns the ID of the archive.
+fn start_archive(options: &CreateOptions, hosts: &mut [RemoteHost]) -> Result<Option<String>, Failure> {
     if super::cluster::is_federated(&hosts[0]) {
-        return print_line(
-            "a federated architecture has no archive; record its readings with `quorate recorder`",
-        );
+        print_line("a federated architecture has no archive; record its readings with `quorate recorder`")?;
+        return Ok(None);
     }
     print_line("starting the archive")?;
     let keep = options.keep.map(|seconds| format!("--keep={seconds}s"));
@@ -373,7 +373,8 @@ fn start_archive(options: &CreateOptions, hosts: &mut [RemoteHost]) -> Result<()
         })
     })?;
     if !policy.filters.iter().any(|it| it.filter == options.archive && it.keep_s == options.keep) {
-        return print_line("the archive keeps the filters that it has; `quorate archive add` changes them");
+        print_line("the archive keeps the filters that it has; `quorate archive add` changes them")?;
+        return Ok(Some(policy.id));
     }
     let topic = options.archive.replace(['+', '#'], "quorate-deploy");
     print_line(&format!("sending a reading to {topic}, and reading it from the archive"))?;
@@ -389,7 +390,7 @@ fn start_archive(options: &CreateOptions, hosts: &mut [RemoteHost]) -> Result<()
         let id = format!("--id={}", deleted.requested_ms);
         hosts[0].admin::<Value>(&["archive", "undelete", &topic, &id])?.map_err(lost)?;
     }
-    Ok(())
+    Ok(Some(policy.id))
 }
 
 fn absolute(path: &Path) -> PathBuf {

@@ -9,13 +9,13 @@ use quorate_common::config::{Config, ConfigSource};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 pub(super) const CONFIG_FILE: &str = "quorate.toml";
-const HOSTS_FILE: &str = "hosts.toml";
+pub(super) const HOSTS_FILE: &str = "hosts.toml";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 pub(super) const LOST_ADVICE: &str = "if that directory is lost, see docs/guide/deploy.md#a-lost-directory";
 
@@ -51,6 +51,9 @@ pub(super) struct HostsFile {
     pub(super) rebooting: Option<String>,
     /// An unfinished replacement.
     pub(super) replacing: Option<HostReplacement>,
+    /// The IDs of the archives that this directory's clusters have had. A rebuild keeps the ID, so it identifies
+    /// their backups.
+    pub(super) archives: BTreeSet<String>,
     /// The SSH destination of each address.
     pub(super) ssh: BTreeMap<String, String>,
 }

@@ -3,7 +3,7 @@
 //! The new founders get a new cluster secret, so a lost node that returns cannot reach them.
 
 use super::host::RemoteHost;
-use super::lab::{CONFIG_FILE, DeploymentDir};
+use super::lab::{CONFIG_FILE, DeploymentDir, HostsFile};
 use super::node_file::NodeFile;
 use super::program::ClusterBinaries;
 use crate::commands::prepare::{self, Ports};
@@ -14,9 +14,9 @@ use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_common::text_file;
 use std::fs::{self, DirBuilder};
-use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::{io, mem};
 use toml_edit::{Item, value};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -130,7 +130,7 @@ pub(super) fn write(
         &folder,
         &Vec::from_iter(addresses.iter().map(|it| it.at(ports.monitoring))),
     )?;
-    lab.hosts = Default::default();
+    lab.hosts = HostsFile { archives: mem::take(&mut lab.hosts.archives), ..HostsFile::default() };
     Ok(())
 }
 

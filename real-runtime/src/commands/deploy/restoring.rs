@@ -4,13 +4,17 @@
 //! loaded. The option is removed last, and so marks an unfinished rebuild.
 
 use super::host::{READY_TIMEOUT, RemoteHost};
+use super::lab::{DeploymentDir, HOSTS_FILE};
 use super::wait_until;
 use crate::commands::backup;
 use crate::commands::output::print_line;
 use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
+use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
+use quorate_node::access::{archive, transfer};
+use quorate_recorder::archive::ArchiveReader;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -23,28 +27,28 @@ pub(super) struct Backup {
     path: PathBuf,
     /// The file with the readings of the archive, if they are to be restored.
     archive: Option<PathBuf>,
-    /// The time at which it was taken.
-    pub(super) taken: String,
-    /// Whether the cluster had an archive, whose filters the backup contains.
-    pub(super) has_filters: bool,
+    /// Its time and contents, for the plan.
+    pub(super) description: String,
+    /// The ID of the cluster's archive, if it had one. The backup then contains its filters.
+    pub(super) archive_id: Option<String>,
     /// The size of its files.
     pub(super) bytes: u64,
 }
 
 impl Backup {
-    pub(super) fn verify(path: &Path, with_archive: bool) -> Result<Self, Failure> {
+    /// Checks that the backup is intact, and that it is not from another cluster than that of `lab`.
+    pub(super) fn verify(path: &Path, with_archive: bool, lab: &DeploymentDir) -> Result<Self, Failure> {
         let (summary, archive) = backup::verify_for_restore(path, with_archive)?;
-        let has_filters = archive.is_some();
+        let archive_id = archive::policy_in(&summary.settings).map(|policy| policy.id);
+        let origin = check_origin(path, archive_id.as_deref(), lab)?;
         let archive = archive.filter(|_| with_archive);
+        let readings = archive.as_deref().map_or_else(|| Ok("no readings".to_owned()), count_readings)?;
+        let users = counted(transfer::count(&summary.settings).users as u64, "user");
+        let taken = utc_string(summary.header.created_at);
+        let description = format!("the backup of {taken}, with {users} and {readings}; {origin}");
         let sizes = archive.iter().map(PathBuf::as_path).chain([path]).map(|path| Ok(open(path)?.1));
         let bytes = sizes.sum::<Result<u64, Failure>>()?;
-        Ok(Backup {
-            path: path.to_owned(),
-            archive,
-            taken: utc_string(summary.header.created_at),
-            has_filters,
-            bytes,
-        })
+        Ok(Backup { path: path.to_owned(), archive, description, archive_id, bytes })
     }
 
     /// Loads the backup at `host`, unless an earlier run has.
@@ -72,6 +76,31 @@ impl Backup {
         host.session.run("remove the copy", &["remove_backup"], &[])?;
         report.lines().try_for_each(|line| print_line(&format!("  {}", plain(line))))
     }
+}
+
+/// Refuses a backup whose archive `lab` has never had, and otherwise describes its origin.
+fn check_origin(path: &Path, archive_id: Option<&str>, lab: &DeploymentDir) -> Result<String, Failure> {
+    let (folder, known) = (lab.folder.display(), &lab.hosts.archives);
+    match archive_id {
+        None => Ok(format!("it has no archive, so check that it is from {folder}")),
+        Some(id) if known.contains(id) => Ok(format!("its archive {} is that of {folder}", plain(id))),
+        Some(id) if known.is_empty() => {
+            Ok(format!("check that its archive {} is that of {folder}, which records none", plain(id)))
+        }
+        Some(id) => Err(Failure::run(format!(
+            "{} is a backup of another cluster: its archive is {}, but that of {folder} is {}. Name a backup of \
+             {folder}; to restore this one anyway, add its ID to `archives` in {folder}/{HOSTS_FILE}",
+            path.display(),
+            plain(id),
+            Vec::from_iter(known.iter().map(String::as_str)).join(" or ")
+        ))),
+    }
+}
+
+fn count_readings(path: &Path) -> Result<String, Failure> {
+    let count = ArchiveReader::open(path).and_then(|reader| reader.readings());
+    let count = count.map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))?;
+    Ok(counted(count, "reading"))
 }
 
 /// Whether the host's node belongs to a rebuild that has not finished.
