@@ -19,6 +19,7 @@ fn common_mistakes_get_advice() {
         ("prepare 192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4", "the first argument is a directory"),
         ("deploy pi@one pi@two pi@three", "the first argument is a directory"),
         ("deploy one two three", "after the directory (one)"),
+        ("deploy typo one --restore a.backup", "typo is not the directory of a cluster"),
         ("upgrade nowhere", "is not the directory of `quorate deploy`"),
         ("configure lab log.levle=debug", "no such option"),
         ("renew nowhere", "is not the directory of `quorate deploy`"),

@@ -90,6 +90,14 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
         )));
     }
     let mut lab = DeploymentDir::read(&options.folder)?;
+    if options.restore.is_some() && !lab.is_prepared() {
+        return Err(Failure::usage(format!(
+            "{} is not the directory of a cluster, and --restore needs the CA that the sensors trust; check the \
+             name. If the directory is lost, run `quorate deploy` without --restore, then `quorate restore`, and \
+             give every sensor the new ca.crt (docs/guide/recovery.md#all-machines-are-lost)",
+            lab.folder.display()
+        )));
+    }
     let mut programs = ClusterBinaries::new(&options.binaries.binary)?;
     let backup =
         options.restore.as_ref().map(|path| Backup::verify(path, !options.no_archive, &lab)).transpose()?;
