@@ -33,6 +33,8 @@ from machines import (
     wait_until,
 )
 
+OPTIONS = {"latency_budget_ms": 60, "limits.queue_messages_max": 5000, "storage.sync_delay_max_ms": 100}
+
 
 def readings() -> pd.DataFrame:
     export = f"quorate export {CONNECTION} lab/+/reading --fields seq,measured_ms"
@@ -53,11 +55,17 @@ def wait_for_all_sensors() -> None:
     wait_until("all sensors send", lambda: count() == SENSORS)
 
 
+def has_options(host: int) -> bool:
+    text = as_root(host, "cat /etc/quorate/quorate.toml")
+    return all(f"{option.split('.')[-1]} = {value}" in text for option, value in OPTIONS.items())
+
+
 def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     """Returns the command for the rebuild, the readings before the backup, and the time of the loss."""
     wait_for_all_sensors()
     boot(2)
     succeed("quorate replace-host lab lab-2 --yes")
+    assert has_options(2)
     before_backup = readings()
     as_root(1, "systemctl start quorate-backup")
     fetch, rebuild = commands("guide/recovery.md", "All machines are lost")
@@ -86,6 +94,7 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     interrupt_each_step(f"{rebuild} --yes")
     wait_for_all_sensors()
     assert "await_restore" not in as_root(3, "cat /etc/quorate/quorate.toml")
+    assert has_options(3)
     return rebuild, before_backup, lost_ms
 
 
@@ -125,6 +134,7 @@ def main() -> None:
     boot(4)
     succeed("quorate deploy lab lab-1 lab-2 lab-3 --yes")
     identity = [Path("lab", name).read_text() for name in ["certs/ca.crt", "admin-token"]]
+    succeed("quorate configure lab --yes " + " ".join(f"{name}={value}" for name, value in OPTIONS.items()))
     add_users("quorate")
     with fleet():
         rebuild, before_backup, lost_ms = rebuild_under_sensors()

@@ -3,6 +3,7 @@
 //! A node's reload reports the options that need a restart, also those that an interrupted run has left.
 
 use super::cluster::{DeployedCluster, DeployedMember};
+use super::common_options::FIXED;
 use super::host::RemoteHost;
 use super::lab::{CONFIG_FILE, DeploymentDir};
 use super::node_file::NodeFile;
@@ -20,22 +21,6 @@ const AFTER_HELP: &str = "\
     A node restarts only if an option needs that. `quorate config` lists the options.\n\n\
     Examples:\n  quorate configure lab latency_budget_ms=60 log.level=debug\n  \
     quorate configure lab --unset log.level";
-
-/// The options that identify a node, its data or its cluster. A restart of one node at a time cannot change them.
-const FIXED: [&str; 12] = [
-    "data",
-    "archive.directory",
-    "cluster.architecture",
-    "cluster.ca",
-    "cluster.joins",
-    "cluster.listen",
-    "cluster.members",
-    "cluster.name",
-    "cluster.node",
-    "cluster.replicas",
-    "cluster.secret_file",
-    "cluster.shards",
-];
 
 /// Change options on all hosts, one at a time
 #[derive(Args)]

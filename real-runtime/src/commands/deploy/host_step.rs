@@ -1,6 +1,7 @@
 //! `quorate host-step`: the steps of `remote.sh` for which POSIX has no utility. The copied program runs them on a
 //! host.
 
+use super::common_options::{self, DUAL_STACK_OPTIONS};
 use super::node_file::NodeFile;
 use crate::commands::output::print_line;
 use clap::{Args, Subcommand};
@@ -36,6 +37,8 @@ enum HostStep {
     OtherVersion { address: IpAddr },
     /// Make a configuration's TLS listeners serve both IP versions, where their interface has both
     ServeBothVersions { config: PathBuf },
+    /// Set the options in a configuration that a TOML file lists under their full names
+    SetOptions { config: PathBuf, options: PathBuf },
     /// Listen on these addresses, and print `listening`
     Listen { addresses: Vec<SocketAddr> },
     /// Fail unless a connection to this address succeeds
@@ -53,6 +56,12 @@ pub(in crate::commands) fn execute(options: &HostStepOptions) -> Result<(), Fail
         HostStep::OtherVersion { address } => print_addresses(other_version(*address, &interfaces()?)),
         HostStep::ServeBothVersions { config } => {
             serve_both_versions(NodeFile::read(config)?, &interfaces()?)?.write(config)
+        }
+        HostStep::SetOptions { config, options } => {
+            let (mut file, options) = (NodeFile::read(config)?, NodeFile::read(options)?.to_string());
+            let options = toml::from_str(&options).map_err(|error| Failure::run(error.message()))?;
+            common_options::apply(&mut file, &options)?;
+            file.write(config)
         }
         HostStep::Listen { addresses } => {
             let bind = |at: &SocketAddr| listen(*at).map_err(|error| Failure::run(format!("{at}: {error}")));
@@ -97,7 +106,7 @@ fn serve_both_versions(
     mut file: NodeFile,
     interfaces: &[(Option<u32>, IpAddr)],
 ) -> Result<NodeFile, Failure> {
-    for option in ["tls.listen", "monitoring.listen_tls"] {
+    for option in DUAL_STACK_OPTIONS {
         // The user has chosen any other list, and a name already stands for all its addresses.
         let Some(mut list) = file.get(option).and_then(Item::as_array).filter(|it| it.len() == 1).cloned()
         else {

@@ -5,7 +5,7 @@ use super::host::RemoteHost;
 use super::lab::{HostReplacement, HostSpec};
 use super::program::ClusterBinaries;
 use super::ssh_config::SshConfig;
-use super::{BinaryOptions, DeployedClusterArgs, addresses, checks, outdated, warn};
+use super::{BinaryOptions, DeployedClusterArgs, addresses, checks, common_options, outdated, warn};
 use crate::commands::invite;
 use crate::commands::output::print_line;
 use crate::commands::prepare::DEFAULT_PORTS;
@@ -229,6 +229,8 @@ fn join(cluster: &mut DeployedCluster, host: &mut RemoteHost, options: &[&str]) 
     addresses::extend_certificate(host, &cluster.lab, invite::certificate_name(&host.address))?;
     let token = invite::token(&cluster.lab.folder, &host.address, 1, None)?;
     host.send_units()?;
+    let common = common_options::collect(&mut cluster.hosts, &host.address)?;
+    host.put("common", "options.toml", toml::to_string(&common).expect("the values are TOML").as_bytes())?;
     // The token lists the founders, which may all have been replaced.
     let via = cluster.hosts[0].address.to_string();
     host.session

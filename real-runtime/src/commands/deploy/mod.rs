@@ -8,6 +8,7 @@
 mod addresses;
 mod checks;
 mod cluster;
+mod common_options;
 pub(super) mod configure;
 pub(super) mod create;
 mod host;

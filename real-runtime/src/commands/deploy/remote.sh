@@ -256,8 +256,8 @@ enable_node() {
     sync
 }
 
-# Joins with the token on standard input, and starts the node. The folder outlives a failure only if the cluster may
-# already know the new node's ID.
+# Joins with the token on standard input, and starts the node with the options in `common`. The folder outlives a
+# failure only if the cluster may already know the new node's ID.
 join() {
     folder=$state-joining
     activate_staged
@@ -265,6 +265,7 @@ join() {
         [ -e "$folder/quorate.toml.asked" ] || rm -rf "$folder"
         return 1
     fi
+    (host_step set-options "$folder/quorate.toml" "$work/common/options.toml")
     install_node "$folder"
     enable_node restart
 }
