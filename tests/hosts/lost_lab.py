@@ -75,6 +75,7 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     )
     wait_for_all_sensors()
     refuse(f"{rebuild.replace('lab-1 lab-2 lab-3', 'lab-4')} --yes", "still runs at", 4)
+    refuse(f"{rebuild} --yes", "still runs here", *HOSTS)
     for host in HOSTS:
         as_root(host, "iptables -A INPUT -j DROP; systemctl kill --signal KILL quorate")
     lost_ms = now_ms()
@@ -95,6 +96,9 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
     wait_for_all_sensors()
     assert "await_restore" not in as_root(3, "cat /etc/quorate/quorate.toml")
     assert has_options(3)
+    succeed(f"{rebuild} --yes")
+    older = min(Path("backups").glob("*.backup"))
+    refuse(f"quorate deploy lab lab-1 lab-2 lab-3 --restore {older} --yes", "still runs here", *HOSTS)
     return rebuild, before_backup, lost_ms
 
 

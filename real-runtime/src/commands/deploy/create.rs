@@ -106,7 +106,7 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
     let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
     let prepared = Vec::from_iter(prepared.into_iter().map(|(address, _)| address));
-    let rebuilt = match check_founders(&lab, &founders, &prepared, backup.is_some())? {
+    let rebuilt = match check_founders(&lab, &founders, &prepared, backup.as_ref())? {
         Directory::Fits => None,
         Directory::NeedsRebuild => {
             rebuild::check_is_lost(&lab, &addresses, ports, &mut founders[0].host, &mut programs)?;
@@ -132,6 +132,9 @@ pub(in crate::commands) fn execute(options: &CreateOptions) -> Result<(), Failur
     } else if !lab.is_prepared() {
         print_line(&format!("creating the keys and tokens in {}", lab.folder.display()))?;
         prepare::create_default(&lab.folder, &addresses)?;
+    }
+    if backup.is_some() || !founders.iter().any(InitialHost::has_started) {
+        lab.hosts.restored = backup.as_ref().map(|backup| backup.id.clone());
     }
     lab.hosts.ssh.extend(founders.iter().map(|it| (it.host.address.to_string(), it.host.name().to_owned())));
     lab.save()?;
@@ -211,9 +214,10 @@ fn check_founders(
     lab: &DeploymentDir,
     founders: &[InitialHost],
     prepared: &[Host],
-    is_restoring: bool,
+    backup: Option<&Backup>,
 ) -> Result<Directory, Failure> {
-    let folder = lab.folder.display();
+    let (folder, is_restoring) = (lab.folder.display(), backup.is_some());
+    let is_repeated = backup.is_some_and(|backup| lab.hosts.restored.as_ref() == Some(&backup.id));
     let empty = founders.iter().find(|it| !it.is_installed);
     if let Some(InitialHost { host, .. }) = empty
         && founders.iter().any(InitialHost::has_started)
@@ -229,6 +233,14 @@ fn check_founders(
         let problem = match (is_restoring, restoring::is_awaited(&founder.host)) {
             (true, false) if !founder.has_started() => {
                 "it still has the configuration of the lost node; stop the service, and move /etc/quorate away"
+            }
+            (true, false) if !is_repeated => {
+                let state = if founder.host.facts.running.is_some() { "runs" } else { "has its data" };
+                &format!(
+                    "the cluster of {folder} still {state} here, and --restore is only for a lost one; for a failed \
+                     host or damaged data, see docs/guide/recovery.md. If the cluster is new and empty, use \
+                     `quorate restore`"
+                )
             }
             (false, true) => {
                 "its node waits for a backup (`admin.await_restore`); repeat the command with --restore"

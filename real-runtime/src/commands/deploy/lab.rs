@@ -51,6 +51,8 @@ pub(super) struct HostsFile {
     pub(super) rebooting: Option<String>,
     /// An unfinished replacement.
     pub(super) replacing: Option<HostReplacement>,
+    /// The ID of the backup from which the current cluster was rebuilt, or is being rebuilt.
+    pub(super) restored: Option<String>,
     /// The IDs of the archives that this directory's clusters have had. A rebuild keeps the ID, so it identifies
     /// their backups.
     pub(super) archives: BTreeSet<String>,

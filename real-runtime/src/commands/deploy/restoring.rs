@@ -27,6 +27,8 @@ pub(super) struct Backup {
     path: PathBuf,
     /// The file with the readings of the archive, if they are to be restored.
     archive: Option<PathBuf>,
+    /// The ID in its header.
+    pub(super) id: String,
     /// Its time and contents, for the plan.
     pub(super) description: String,
     /// The ID of the cluster's archive, if it had one. The backup then contains its filters.
@@ -48,7 +50,14 @@ impl Backup {
         let description = format!("the backup of {taken}, with {users} and {readings}; {origin}");
         let sizes = archive.iter().map(PathBuf::as_path).chain([path]).map(|path| Ok(open(path)?.1));
         let bytes = sizes.sum::<Result<u64, Failure>>()?;
-        Ok(Backup { path: path.to_owned(), archive, description, archive_id, bytes })
+        Ok(Backup {
+            path: path.to_owned(),
+            archive,
+            id: format!("{:016x}", summary.header.id),
+            description,
+            archive_id,
+            bytes,
+        })
     }
 
     /// Loads the backup at `host`, unless an earlier run has.
