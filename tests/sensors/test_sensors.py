@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import signal
 import socket
 import subprocess
 import tempfile
@@ -68,7 +69,7 @@ class Sensors(unittest.TestCase):
 
     def test_a_wrong_address_is_explained(self) -> None:
         self.expect_refusal(self.start("closed", brokers=["127.0.0.1:1"]), "[Cc]onnection refused")
-        self.expect_refusal(self.start("plain", kinds=("micropython",), ca_file=None), "needs TLS")
+        self.expect_refusal(self.start("plain", ca_file=None), "needs TLS")
         for sensor in self.start("portless", brokers=["127.0.0.1"]):
             sensor.expect_exit(1)
             self.assertTrue(sensor.logged("as HOST:PORT"))
@@ -84,16 +85,29 @@ class Sensors(unittest.TestCase):
             (json.dumps(valid | {"name": "a/#"}), '"name" must be'),
             (json.dumps(valid | {"brokers": "127.0.0.1:1"}), '"brokers" must be'),
             (json.dumps(valid | {"brokers": ["127.0.0.1:88830"]}), "as HOST:PORT"),
+            (json.dumps(valid | {"brokers": ["127.0..1:1"]}), "as HOST:PORT"),
+            (json.dumps(valid | {"brokers": ["mqtts://localhost:1"]}), "as HOST:PORT"),
+            (json.dumps(valid | {"brokers": [" 127.0.0.1:1"]}), "as HOST:PORT"),
+            (json.dumps(valid | {"name": "k\xfchl"}, ensure_ascii=False), "save it as UTF-8"),
+            (json.dumps(valid | {"interval_s": 0}), '"interval_s" must be'),
             (json.dumps(valid | {"interval_s": "5"}), '"interval_s" must be'),
             (json.dumps(valid | {"timeout_s": 0.5}), '"timeout_s" must be'),
             (json.dumps(valid | {"ca_file": "absent.crt"}), "absent.crt"),
             (json.dumps(valid | {"ca_file": "sensor.json"}), "cannot use the certificate"),
         ]
-        for (kind, interpreter), (text, message) in itertools.product(INTERPRETERS.items(), cases):
+        # A board has no Windows paths.
+        windows = [
+            (json.dumps(valid).replace("null", r'"C:\Users\ca.crt"'), "write / in a path"),
+            (json.dumps(valid).replace("null", r'"C:\temp\root.crt"'), "a path with /"),
+        ]
+        for kind, (text, message) in [
+            *itertools.product(INTERPRETERS, cases),
+            *itertools.product(["paho"], windows),
+        ]:
             with self.subTest(kind, text=text), tempfile.TemporaryDirectory() as folder:
                 if text is not None:
-                    Path(folder, "sensor.json").write_text(text)
-                command = [interpreter, EXAMPLES / f"{kind}_sensor.py", "sensor.json"]
+                    Path(folder, "sensor.json").write_text(text, "cp1252")
+                command = [INTERPRETERS[kind], EXAMPLES / f"{kind}_sensor.py", "sensor.json"]
                 result = subprocess.run(
                     command, cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S
                 )
@@ -178,6 +192,20 @@ class Sensors(unittest.TestCase):
         self.node.freeze()
         for sensor, before in zip(sensors, failures, strict=True):
             sensor.wait_for("retrying", before + 1)
+
+    def test_paho_without_a_broker_says_why_it_does_not_exit(self) -> None:
+        [sensor] = self.start("waiting", kinds=("paho",), brokers=["127.0.0.1:1"])
+        wait_for_readings([sensor], 2)
+        sensor.child.send_signal(signal.SIGINT)
+        sensor.wait_for(r"wait for a broker: [1-9].*again to exit")
+        sensor.child.send_signal(signal.SIGINT)
+        sensor.expect_exit(-signal.SIGINT)
+
+    def test_paho_without_readings_exits_without_a_broker(self) -> None:
+        [sensor] = self.start("empty", kinds=("paho",), brokers=["127.0.0.1:1"], interval_s=3600)
+        sensor.wait_for("retrying")
+        sensor.child.terminate()
+        sensor.expect_exit(0)
 
     def test_paho_empties_its_buffer_before_it_exits(self) -> None:
         self.node.freeze()

@@ -33,7 +33,7 @@ SETTINGS = [
     ("password", lambda it: type(it) is str, "a text in quotes"),
     ("brokers", lambda it: type(it) is list, 'a list, such as ["192.0.2.1:8883"]'),
     ("ca_file", lambda it: it is None or type(it) is str, "a file name in quotes, or null"),
-    ("interval_s", lambda it: type(it) in (int, float) and it >= 0, "a number of seconds"),
+    ("interval_s", lambda it: type(it) in (int, float) and it > 0, "a number of seconds above 0"),
     ("timeout_s", lambda it: type(it) is int and 0 < it < 65536, "a whole number from 1 to 65535"),
     ("buffer_max", lambda it: type(it) is int and it > 0, "a whole number above 0"),
 ]
@@ -219,14 +219,23 @@ def random_int(size_bytes: int) -> int:
     return int.from_bytes(os.urandom(size_bytes), "big")
 
 
+def is_address(broker: object) -> bool:
+    host, _, port = str(broker).rpartition(":")
+    labels = host.strip("[]").rstrip(".").split(".")
+    is_host = all(it.isalpha() or it.isdigit() or it in ".-_:%" for it in host.strip("[]"))
+    return is_host and all(0 < len(it) < 64 for it in labels) and port.isdigit() and 0 < int(port) < 65536
+
+
 def read_settings(path: str, brokers: list[str]) -> dict:
     """Raises a ValueError that explains the fault. Any `brokers` replace those of the file."""
     try:
         with open(path, "rb") as file:
             # Some editors begin a file with a byte order mark.
-            settings = json.loads(file.read().lstrip(b"\xef\xbb\xbf"))
+            settings = json.loads(file.read().lstrip(b"\xef\xbb\xbf").decode())
     except OSError as error:
         raise ValueError(f"cannot read {path}: {error}; `quorate add-sensor` writes that file") from None
+    except UnicodeError:
+        raise ValueError(f"{path} has an unknown encoding; save it as UTF-8") from None
     except ValueError as error:
         raise ValueError(f"{path} is not valid JSON: {error}") from None
     if type(settings) is not dict:
@@ -240,8 +249,7 @@ def read_settings(path: str, brokers: list[str]) -> dict:
             raise ValueError(f'{path}: "{key}" must be {description}')
     for key in set(settings) - {key for key, _, _ in SETTINGS}:
         print(f'{path}: ignoring the unknown setting "{key}"')
-    ports = [str(broker).split(":")[-1] if ":" in str(broker) else "" for broker in settings["brokers"]]
-    if not ports or not all(port.isdigit() and int(port) < 65536 for port in ports):
+    if not settings["brokers"] or not all(is_address(broker) for broker in settings["brokers"]):
         raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {settings['brokers']}")
     return settings
 

@@ -23,8 +23,9 @@ SETTINGS = [
     ("name", lambda it: type(it) is str and it and not set(it) & set("+#"), "a text without + and #"),
     ("password", lambda it: type(it) is str, "a text in quotes"),
     ("brokers", lambda it: type(it) is list, 'a list, such as ["192.0.2.1:8883"]'),
-    ("ca_file", lambda it: it is None or type(it) is str, "a file name in quotes, or null"),
-    ("interval_s", lambda it: type(it) in (int, float) and it >= 0, "a number of seconds"),
+    # In JSON, the backslash of a path such as C:\temp begins a control character.
+    ("ca_file", lambda it: it is None or (type(it) is str and it.isprintable()), "a path with /, or null"),
+    ("interval_s", lambda it: type(it) in (int, float) and it > 0, "a number of seconds above 0"),
     ("timeout_s", lambda it: type(it) is int and 0 < it < 65536, "a whole number from 1 to 65535"),
     ("buffer_max", lambda it: type(it) is int and it > 0, "a whole number above 0"),
 ]
@@ -45,7 +46,11 @@ class Sensor:
         self.status = "online"
         self.in_flight: str | None = None
         self.backoff_s = BACKOFF_MIN_S
+        self.acknowledged = 0
         self.stopping = threading.Event()
+        self.stopped_empty = threading.Event()
+        # A TLS port closes a plain connection without an explanation.
+        self.hint = "" if settings["ca_file"] else "; if this port needs TLS, set ca_file"
         self.client = Client(CallbackAPIVersion.VERSION2, settings["name"], clean_session=False)
         self.client.username_pw_set(settings["name"], settings["password"])
         self.client.will_set(f"{self.topic}/status", "offline", qos=1, retain=True)
@@ -73,6 +78,10 @@ class Sensor:
                 except OSError as error:
                     self.status = f"the measurement failed: {error!r}"
                     log(self.status)
+            if waiting := seq - dropped - self.acknowledged:
+                log(f"stopping; readings that wait for a broker: {waiting}. Press Ctrl-C again to exit now")
+            else:
+                self.stopped_empty.set()
         finally:
             self.buffer.put(None)
 
@@ -88,7 +97,8 @@ class Sensor:
                 delay_s = self.backoff_s * random.uniform(0.5, 1)
                 self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
                 log(f"{broker} failed: {error!r}; retrying in {delay_s:.2f} s")
-                time.sleep(delay_s)
+                if self.stopped_empty.wait(delay_s):
+                    return None
 
     def run_connection(self, broker: str) -> None:
         host, port = broker.rsplit(":", 1)
@@ -125,15 +135,18 @@ class Sensor:
 
     def poll(self, timeout_s: float) -> None:
         if error := self.client.loop(timeout_s):
-            raise ConnectionError(error_string(error))
+            raise ConnectionError(error_string(error).rstrip(".") + self.hint)
 
     def on_connack(self, reason: object) -> None:
+        self.hint = ""
         if not self.client.is_connected():
             log(f"the broker refused the connection: {reason}")
         elif self.in_flight:
             log(f"resending {self.in_flight}")
 
     def on_puback(self, *_: object) -> None:
+        if self.in_flight and self.in_flight.startswith("{"):  # Unlike a status, a reading is JSON.
+            self.acknowledged += 1
         self.in_flight = None
 
 
@@ -146,6 +159,13 @@ def find(name: str, beside: str) -> str:
     return name if os.path.exists(name) else os.path.join(os.path.dirname(beside), name)
 
 
+def is_address(broker: object) -> bool:
+    host, _, port = str(broker).rpartition(":")
+    labels = host.strip("[]").rstrip(".").split(".")
+    is_host = all(it.isalpha() or it.isdigit() or it in ".-_:%" for it in host.strip("[]"))
+    return is_host and all(0 < len(it) < 64 for it in labels) and port.isdigit() and 0 < int(port) < 65536
+
+
 def read_settings(path: str, brokers: list[str]) -> dict:
     """Raises a ValueError that explains the fault. Any `brokers` replace those of the file."""
     try:
@@ -153,8 +173,11 @@ def read_settings(path: str, brokers: list[str]) -> dict:
             settings = json.load(file)  # Detects the encoding, and skips a byte order mark.
     except OSError as error:
         raise ValueError(f"cannot read {path}: {error}; `quorate add-sensor` writes that file") from None
+    except UnicodeError:
+        raise ValueError(f"{path} has an unknown encoding; save it as UTF-8") from None
     except ValueError as error:
-        raise ValueError(f"{path} is not valid JSON: {error}") from None
+        hint = "; write / in a path, and \\\\ for any other backslash" if "escape" in str(error) else ""
+        raise ValueError(f"{path} is not valid JSON: {error}{hint}") from None
     if type(settings) is not dict:
         raise ValueError(f"{path} must have its settings in braces")
     if brokers:
@@ -166,8 +189,7 @@ def read_settings(path: str, brokers: list[str]) -> dict:
             raise ValueError(f'{path}: "{key}" must be {description}')
     for key in set(settings) - {key for key, _, _ in SETTINGS}:
         log(f'{path}: ignoring the unknown setting "{key}"')
-    ports = [str(broker).split(":")[-1] if ":" in str(broker) else "" for broker in settings["brokers"]]
-    if not ports or not all(port.isdigit() and int(port) < 65536 for port in ports):
+    if not settings["brokers"] or not all(is_address(broker) for broker in settings["brokers"]):
         raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {settings['brokers']}")
     return settings
 
@@ -184,8 +206,9 @@ def main(path: str = find("sensor.json", __file__), *brokers: str) -> None:
     except OSError as error:
         sys.exit(f"cannot use the certificate {settings['ca_file']}: {error}")
 
-    def stop(number: int, _frame: object) -> None:
-        signal.signal(number, signal.SIG_DFL)  # A second signal exits without emptying the buffer.
+    def stop(*_: object) -> None:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, signal.SIG_DFL)  # A second signal exits without emptying the buffer.
         sensor.stopping.set()
 
     signal.signal(signal.SIGINT, stop)
