@@ -85,7 +85,7 @@ def rebuild_under_sensors() -> tuple[str, pd.DataFrame, float]:
 
     Path("backups").rename("saved")
     shutil.copytree("saved", "backups", ignore=shutil.ignore_patterns("archive-*"))
-    refuse(f"{rebuild} --yes", "is missing", *HOSTS)
+    refuse(f"{rebuild} --yes", "leaves out all readings", *HOSTS)
     shutil.copytree("saved", "backups", dirs_exist_ok=True)
     refuse("quorate deploy lab lab-1 lab-2 lab-3 --restore other.backup --yes", "another cluster", *HOSTS)
     plan = run(rebuild).stdout

@@ -46,6 +46,9 @@ def served_certificates() -> set[bytes | None]:
 def change_options(command: str) -> None:
     refuse("quorate configure lab log.levle=debug --yes", "no such option", *HOSTS)
     refuse("quorate configure lab latency_budget_ms=soon --yes", "latency_budget_ms", *HOSTS)
+    refuse("quorate configure lab limits.receive_max=0 --yes", "options: `limits.receive_max` cannot", *HOSTS)
+    refuse("""quorate configure lab 'tls.listen=["192.0.2.1:8884"]'""", "sensor.json", *HOSTS)
+    assert "nothing changed" in succeed("quorate configure lab --unset log.format --yes")
     refuse("quorate configure lab data=/tmp --yes", "cannot change one host at a time", *HOSTS)
     refuse("""quorate configure lab 'websocket.listen_tls=["192.0.2.77:8084"]' --yes""", "192.0.2.77", *HOSTS)
 

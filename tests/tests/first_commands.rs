@@ -22,6 +22,8 @@ fn common_mistakes_get_advice() {
         ("deploy typo one --restore a.backup", "typo is not the directory of a cluster"),
         ("upgrade nowhere", "is not the directory of `quorate deploy`"),
         ("configure lab log.levle=debug", "no such option"),
+        ("configure lab log.level=degub", "invalid value 'log.level=degub'"),
+        ("deploy lab one --restore lab", "lab is a directory"),
         ("renew nowhere", "is not the directory of `quorate deploy`"),
         ("passwd --stdin alice passwords", "the file comes first"),
         ("add-sensor lab", "name the sensor"),

@@ -37,7 +37,7 @@ pub use file::ConfigSource;
 pub use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
 pub use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
-pub use options::{is_option, markdown, template};
+pub use options::{check_type, is_option, markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::archive::ArchiveSection;
 pub use sections::auth::AuthOptions;

@@ -225,7 +225,7 @@ pub(super) fn verify(path: &Path) -> Result<String, Failure> {
     let name = path.display();
     if !path.exists() {
         return Err(Failure::run(format!(
-            "{name} is missing; put it beside the backup, or add --no-archive to verify only the rest"
+            "{name} is missing; put it beside the backup, or add --no-archive, which leaves out all readings"
         )));
     }
     let state = scrub(path).and_then(|()| ArchiveReader::open(path)?.state());

@@ -371,6 +371,12 @@ fn open(path: &Path) -> Result<BufReader<File>, Failure> {
             ));
         }
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false if path.is_dir() => {
+            return Err(Failure::usage(format!(
+                "{} is a directory; name one backup file, such as the latest *.backup in it",
+                path.display()
+            )));
+        }
         false => File::open(path),
     };
     let unreadable = |error: io::Error| failure(path, &error.into());

@@ -13,7 +13,7 @@ use crate::commands::output::print_line;
 use clap::Args;
 use quorate_common::address::Host;
 use quorate_common::admin_types::v1::access::ReloadEffect;
-use quorate_common::config::is_option;
+use quorate_common::config::{check_type, is_option};
 use quorate_common::error::Failure;
 use toml_edit::{Item, Value};
 
@@ -21,6 +21,13 @@ const AFTER_HELP: &str = "\
     A node restarts only if an option needs that. `quorate config` lists the options.\n\n\
     Examples:\n  quorate configure lab latency_budget_ms=60 log.level=debug\n  \
     quorate configure lab --unset log.level";
+
+/// The value that the plan shows for an option that is not set.
+const DEFAULT: &str = "(default)";
+
+/// The options with the addresses to which clients connect.
+const CLIENT_LISTENERS: [&str; 5] =
+    ["listen", "listener", "tls.listen", "websocket.listen", "websocket.listen_tls"];
 
 /// Change options on all hosts, one at a time
 #[derive(Args)]
@@ -48,6 +55,7 @@ pub(in crate::commands) fn execute(options: &ConfigureOptions) -> Result<(), Fai
     let (mut cluster, members) = rolling::open(existing)?;
     let addresses = Vec::from_iter(members.iter().map(|member| member.address.clone()));
     let (mut changes, mut rows) = (Vec::new(), Vec::new());
+    let mut moves_clients = false;
     for member in &members {
         let index = cluster.connect(&member.address)?;
         let host = &mut cluster.hosts[index];
@@ -56,8 +64,17 @@ pub(in crate::commands) fn execute(options: &ConfigureOptions) -> Result<(), Fai
         let differs = edits.iter().any(|edit| shown(&old, edit) != shown(&new, edit));
         if differs {
             host.stage_config(&new)?;
-            host.session.run("use the new options", &["check_config"], &[])?;
+            let outcome = host.session.try_run(&["check_config"], &[])?;
+            if !outcome.has_succeeded {
+                let cause = without_location(&outcome.errors);
+                return Err(host.failure(&format!("cannot use the new options: {cause}")));
+            }
         }
+        moves_clients |= edits.iter().any(|edit| {
+            let before = shown(&old, edit);
+            CLIENT_LISTENERS.contains(&&*edit.option)
+                && ![DEFAULT, "[]", &shown(&new, edit)].contains(&&*before)
+        });
         let row =
             |it: &OptionEdit| [host.name().to_owned(), it.option.clone(), shown(&old, it), shown(&new, it)];
         rows.extend(edits.iter().map(row));
@@ -65,6 +82,12 @@ pub(in crate::commands) fn execute(options: &ConfigureOptions) -> Result<(), Fai
     }
     let founders = edited_founders(&cluster.lab, &edits, &addresses)?;
     print_line(&format!("\n{}", table(["host", "option", "old value", "new value"], rows)))?;
+    if moves_clients {
+        warn(
+            "a sensor that uses a removed address or port cannot connect until you change `brokers` in its sensor.json",
+        );
+    }
+    let is_changed = changes.contains(&true);
     rolling::confirm(existing, &cluster, "reload or restart", members.len())?;
     for (member, differs) in members.iter().zip(changes) {
         apply(&mut cluster, member, differs, existing)?;
@@ -74,7 +97,16 @@ pub(in crate::commands) fn execute(options: &ConfigureOptions) -> Result<(), Fai
     for (file, number) in founders.iter().zip(1..) {
         file.write(&cluster.lab.founder_directory(number).join(CONFIG_FILE))?;
     }
-    print_line("all nodes run with the new options")
+    print_line(match is_changed {
+        true => "all nodes run with the new options",
+        false => "nothing changed in the nodes' files, which already had these values",
+    })
+}
+
+/// Removes the name and the line of the staged file from an error, because the user has never seen that file.
+fn without_location(error: &str) -> &str {
+    let rest = error.split_once(".quorate-staged.toml").and_then(|(_, rest)| rest.split_once(": "));
+    rest.map_or(error, |(_, cause)| cause)
 }
 
 /// `file` with the `edits`. In a listener, the address of any of the `members` stands for the node's `own`.
@@ -101,7 +133,7 @@ fn shown(file: &NodeFile, edit: &OptionEdit) -> String {
         Some(Ok(value)) => {
             Vec::from_iter(value.decorated("", "").to_string().lines().map(str::trim)).join(" ")
         }
-        _ => "(default)".to_owned(),
+        _ => DEFAULT.to_owned(),
     }
 }
 
@@ -163,6 +195,10 @@ fn parse_assignment(text: &str) -> Result<OptionEdit, String> {
         }
         Err(_) => value.into(),
     };
+    // The type of an environment variable is known only on the host.
+    if !text.contains("${") {
+        check_type(&option, &value.to_string().parse().map_err(|_| "the value is not valid TOML")?)?;
+    }
     Ok(OptionEdit { option, value: Some(value) })
 }
 
@@ -200,6 +236,9 @@ mod tests {
             ("cluster.node=9", "one host at a time"),
             ("admin.await_restore=true", "refuse all clients"),
             ("listen=[a]", "not valid TOML"),
+            ("log.level=degub", "debug"),
+            ("latency_budget_ms=soon", "an example is 'latency_budget_ms="),
+            ("tls.listen=192.0.2.1:1", r#"write a list, as in 'tls.listen=["192.0.2.1:1"]'"#),
         ] {
             assert!(value(text).is_err_and(|why| why.contains(error)), "{text}");
         }

@@ -61,7 +61,7 @@ pub(in crate::commands) fn execute(RenewOptions { existing }: &RenewOptions) -> 
         }
     }
     if !found.is_empty() {
-        print_line(&format!("\n{}", table(["host", "names", "valid until"], rows)))?;
+        print_line(&format!("\n{}", table(["host", "names", "old expiry date"], rows)))?;
         let count = counted(found.len() as u64, "certificate");
         existing.confirmation.ask(&format!("renew {count} for {DAYS} days, without a restart"))?;
         cluster.lab.save()?;

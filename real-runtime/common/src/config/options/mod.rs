@@ -27,6 +27,28 @@ pub fn is_option(name: &str) -> bool {
     }
 }
 
+/// Checks that `value` has the type of the option `name`.
+///
+/// # Errors
+/// The reason, with an example of `OPTION=VALUE` for a shell.
+pub fn check_type(name: &str, value: &toml::Value) -> Result<(), String> {
+    let (section, key) = name.split_once('.').unwrap_or(("", name));
+    let mut config = defaults();
+    match config.get_mut(section).and_then(toml::Value::as_table_mut) {
+        Some(section) => section.insert(key.to_owned(), value.clone()),
+        None => config.insert(key.to_owned(), value.clone()),
+    };
+    let Err(error) = config.try_into::<Config>() else { return Ok(()) };
+    let example = match examples()(section, key) {
+        Some(toml::Value::Array(_)) if !value.is_array() => {
+            format!("; write a list, as in '{name}=[{value}]'")
+        }
+        Some(toml::Value::Array(list)) if list.is_empty() => String::new(),
+        example => example.map_or_else(String::new, |example| format!("; an example is '{name}={example}'")),
+    };
+    Err(Vec::from_iter(error.message().split_whitespace()).join(" ") + &example)
+}
+
 /// The valid keys in `section`. For the top level (`""`), this includes the section names.
 pub(super) fn names(section: &str) -> Vec<&'static str> {
     let options = all().filter(|(other, _)| *other == section).map(|(_, name)| name);

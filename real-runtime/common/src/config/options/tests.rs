@@ -8,6 +8,16 @@ fn the_template_is_the_default() {
 }
 
 #[test]
+fn every_example_has_the_type_of_its_option() {
+    let examples = super::examples();
+    for (section, key) in all().filter(|(section, _)| !super::is_repeated(section)) {
+        let name = format!("{section}.{key}");
+        let checked = super::check_type(name.trim_start_matches('.'), &examples(section, key).expect(key));
+        assert_eq!(checked, Ok(()), "{name}");
+    }
+}
+
+#[test]
 fn every_option_is_documented_and_every_documented_option_exists() {
     let defaults = defaults();
     let mut existing = BTreeSet::new();
