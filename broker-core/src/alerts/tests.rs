@@ -204,12 +204,14 @@ fn hung_disks_delay_an_alert_by_seconds() {
 #[test]
 fn an_imported_alert_is_sent_only_if_in_doubt_and_is_resolved() {
     let mut cluster = Cluster::new(1, &["hook"]);
-    for (about, is_delivered) in [("a", true), ("b", false)] {
+    for (about, is_delivered) in [("a", true), ("b", false), ("ended", false)] {
         let alert =
             Notification { alert: "test".to_owned(), about: about.to_owned(), ..Notification::default() };
         cluster.members[0].import(&alert, is_delivered);
     }
-    assert_eq!(cluster.run(60), ["1 1 hook b firing 1", "30 1 hook a resolved 1", "30 1 hook b resolved 1"]);
+    let attempts = cluster.observe_everywhere(&[shared("a"), shared("b")]).run(40);
+    assert_eq!(attempts, ["5 1 hook b firing 1", "30 1 hook ended resolved 1"]);
+    assert_eq!(cluster.observe_everywhere(&[]).run(60), ["55 1 hook a resolved 1", "55 1 hook b resolved 1"]);
 }
 
 #[test]
