@@ -177,10 +177,11 @@ impl RaftGroup {
             self.reconfigure(&change(Vec::new()));
             return false;
         }
-        // Remove unresponsive members first, so that each step keeps its quorum.
+        // Remove unresponsive members first, so that each step keeps its quorum. This leader goes last, when
+        // most voters can succeed it.
         let next_to_remove = |of: &[NodeId]| {
             let unwanted = of.iter().copied().filter(|member| !wanted.contains(member));
-            unwanted.min_by_key(|member| self.is_responsive(*member, stalled))
+            unwanted.min_by_key(|member| (self.is_responsive(*member, stalled), *member == self.node()))
         };
         if let Some(stray) = next_to_remove(&members.learners) {
             self.reconfigure(&change(vec![RoleChange::Remove(stray)]));
