@@ -13,9 +13,7 @@ use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::queue::QueueSlot;
-use crate::shard::{
-    CrossShardOp, FencingToken, GatewayId, Op, PublishOp, SessionShardState, ShardState, SideEffect,
-};
+use crate::shard::{CrossShardOp, FencingToken, GatewayId, Op, SessionShardState, ShardState, SideEffect};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -28,6 +26,7 @@ impl ShardLeader {
     pub(super) fn push_live(
         &mut self,
         message: &Rc<Message>,
+        publisher: Option<FencingToken>,
         subscribers: &[GatewayId],
         time: WallTime,
         out: &mut Frames,
@@ -42,25 +41,25 @@ impl ShardLeader {
                 live: true,
                 targets: Vec::new(),
             };
-            out.push(OutgoingFrame { to: gateway.node, frame });
+            out.push(OutgoingFrame { to: gateway.node, frame: with_publisher(frame, publisher) });
         }
     }
 
     /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
-    pub(super) fn push_qos0(&mut self, effect: SideEffect, cx: &mut LeaderContext<'_>) {
+    pub(super) fn push_qos0(&mut self, effect: SideEffect, op: &Op, cx: &mut LeaderContext<'_>) {
         let SideEffect::Qos0Publish { session, message, retain, subscription_ids } = effect else { return };
         let Some((session, to)) = self.pushes.locate_for_qos0(session, cx.state) else { return };
-        let sequence = self.next_qos0_sequence();
+        let (sequence, publisher) = (self.next_qos0_sequence(), publisher_of(op, &message));
         let target = Qos0Recipient { session, retain, subscription_ids };
         match to.filter(|_| !self.reconnect_buffer.must_buffer(session.session_id)) {
             Some(to) => {
                 let (shard, wall, targets) = (self.shard, cx.state.time(), vec![target]);
                 let frame = Frame::Qos0Push { shard, sequence, wall, message, live: false, targets };
-                cx.out.push(OutgoingFrame { to, frame });
+                cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, publisher) });
             }
             None => {
                 let clock = ClockReading { time: cx.state.time(), ..cx.clock };
-                self.reconnect_buffer.keep(sequence, message, target, clock);
+                self.reconnect_buffer.keep(sequence, message, publisher, target, clock);
             }
         }
     }
@@ -126,13 +125,14 @@ impl ShardLeader {
         let sequence = self.next_qos0_sequence();
         let mut nodes: BTreeMap<NodeId, (bool, Vec<Qos0Recipient>)> = BTreeMap::new();
         let (buffer, pushes) = (&mut self.reconnect_buffer, &self.pushes);
+        let publisher = Some(session);
         cx.state.route_qos0(&message, self.rotation, |effect| {
             let SideEffect::Qos0Publish { session, retain, subscription_ids, .. } = effect else { return };
             let Some((session, to)) = pushes.locate_for_qos0(session, cx.state) else { return };
             let target = Qos0Recipient { session, retain, subscription_ids };
             match to.filter(|_| !buffer.must_buffer(session.session_id)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
-                None => buffer.keep(sequence, message.clone(), target, cx.clock),
+                None => buffer.keep(sequence, message.clone(), publisher, target, cx.clock),
             }
         });
         for gateway in cx.state.subscriber_gateways(&message.topic) {
@@ -141,7 +141,7 @@ impl ShardLeader {
         for (to, (live, targets)) in nodes {
             let (shard, message) = (self.shard, message.clone());
             let frame = Frame::Qos0Push { shard, sequence, wall: cx.clock.time, message, live, targets };
-            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, session) });
+            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, publisher) });
         }
     }
 }
@@ -152,25 +152,20 @@ fn ends_with_qos0(session_state: &SessionShardState) -> bool {
     matches!(last.next(), Some((_, QueueSlot::Waiting(queued))) if queued.qos == QoS::AtMostOnce)
 }
 
-/// Adds the publisher's connection to a `Qos0Push`.
-fn with_publisher(frame: Frame, publisher: FencingToken) -> Frame {
-    match frame {
-        Frame::Qos0Push { shard, sequence, wall, message, live, targets } => {
+/// Adds the publisher's connection to a `Qos0Push`, so that the gateway can drop an overtaken message.
+pub(super) fn with_publisher(frame: Frame, publisher: Option<FencingToken>) -> Frame {
+    match (frame, publisher) {
+        (Frame::Qos0Push { shard, sequence, wall, message, live, targets }, Some(publisher)) => {
             Frame::Qos0PushFrom { publisher, shard, sequence, wall, message, live, targets }
         }
-        frame => frame,
+        (frame, _) => frame,
     }
 }
 
-/// Adds the publisher's connection to the QoS 0 frames of `publish` in `out`, from index `first` on. Other
-/// frames are skipped, because the same entry may also have published other clients' will messages.
-pub(super) fn name_publisher(publish: &PublishOp, out: &mut Frames, first: usize) {
-    let is_own = |frame: &Frame| matches!(frame, Frame::Qos0Push { message, .. } if message.publisher == publish.message.publisher);
-    if !out[first..].iter().any(|one| is_own(&one.frame)) {
-        return;
-    }
-    for OutgoingFrame { to, frame } in out.split_off(first) {
-        let frame = if is_own(&frame) { with_publisher(frame, publish.session) } else { frame };
-        out.push(OutgoingFrame { to, frame });
-    }
+/// The connection on which `message` was published, if `op` is that publish. The same entry may also publish
+/// other clients' will messages.
+pub(super) fn publisher_of(op: &Op, message: &Message) -> Option<FencingToken> {
+    op.publish()
+        .filter(|publish| publish.message.publisher == message.publisher)
+        .map(|publish| publish.session)
 }

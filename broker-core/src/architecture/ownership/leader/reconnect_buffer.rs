@@ -7,6 +7,7 @@
 //! to an already closed connection are returned by its gateway, and are delivered first. To *recall*
 //! a connection is to ask its gateway to confirm that it has returned them all.
 
+use super::qos0::with_publisher;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Recipient, Qos0Sequence};
@@ -36,6 +37,8 @@ struct BufferedMessage {
     /// The shard time at `since`. The message's expiry is relative to this clock.
     at: WallTime,
     message: Rc<Message>,
+    /// The publisher's connection, if it is known.
+    publisher: Option<FencingToken>,
     target: Qos0Recipient,
 }
 
@@ -90,6 +93,7 @@ impl ReconnectBuffer {
         &mut self,
         sequence: Qos0Sequence,
         message: Rc<Message>,
+        publisher: Option<FencingToken>,
         target: Qos0Recipient,
         clock: ClockReading,
     ) {
@@ -103,8 +107,10 @@ impl ReconnectBuffer {
             self.count -= 1;
         }
         let before = waiting.partition_point(|other| other.sequence < sequence);
-        waiting
-            .insert(before, BufferedMessage { sequence, since: clock.now, at: clock.time, message, target });
+        waiting.insert(
+            before,
+            BufferedMessage { sequence, since: clock.now, at: clock.time, message, publisher, target },
+        );
         self.count += 1;
         self.order.push_back((clock.now, session));
         while self.count > MESSAGES_TOTAL_MAX {
@@ -260,11 +266,14 @@ impl ReconnectBuffer {
             return;
         }
         let messages = self.take(session_id, waiting_since.unwrap_or(cx.clock.now));
-        for BufferedMessage { sequence, since, at, message, target } in messages {
+        for BufferedMessage { sequence, since, at, message, publisher, target } in messages {
+            // A previous leader may have sent this connection a later message of the publisher. For a new
+            // connection, the gateway's check would also drop messages that are in order.
+            let publisher = publisher.filter(|_| target.session == session);
             let targets = vec![Qos0Recipient { session, ..target }];
             let wall = at + cx.clock.now.saturating_since(since);
             let frame = Frame::Qos0Push { shard, sequence, wall, message, live: false, targets };
-            cx.out.push(OutgoingFrame { to, frame });
+            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, publisher) });
         }
     }
 }
@@ -287,7 +296,7 @@ impl ShardLeader {
             let Some(session_state) = state.session_state(session.session_id) else { continue };
             let bound = session_state.bound.map(|bound| FencingToken { epoch: bound.epoch, ..session });
             if self.reconnect_buffer.accepts_returned(session, bound) {
-                self.reconnect_buffer.keep(sequence, message.clone(), target, clock);
+                self.reconnect_buffer.keep(sequence, message.clone(), None, target, clock);
             }
         }
     }

@@ -2,7 +2,7 @@
 //! applied, answers it and sends its effects to other nodes.
 
 use super::backpressure::ThrottledResponse;
-use super::qos0::name_publisher;
+use super::qos0::publisher_of;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
@@ -115,7 +115,6 @@ impl ShardLeader {
         effects: &mut Vec<SideEffect>,
         cx: &mut LeaderContext<'_>,
     ) {
-        let first_frame = cx.out.len();
         // An entry of this term follows all committed entries of earlier leaders.
         if !self.serves && term == self.term && cx.state.level() >= FeatureLevel::OLDEST_SERVED {
             self.begin(cx);
@@ -143,7 +142,7 @@ impl ShardLeader {
         }
         // Evict the old connection before answering the new one.
         for effect in effects.extract_if(.., |effect| matches!(effect, SideEffect::Evicted { .. })) {
-            self.dispatch_effect(effect, cx);
+            self.dispatch_effect(effect, &entry.op, cx);
         }
         let is_outdated = self.is_stale_publish(entry) || term != self.term;
         if is_outdated {
@@ -155,7 +154,7 @@ impl ShardLeader {
         // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
         // receive them both live and as retained messages.
         for effect in effects.extract_if(.., |effect| matches!(effect, SideEffect::Live { .. })) {
-            self.dispatch_effect(effect, cx);
+            self.dispatch_effect(effect, &entry.op, cx);
         }
         match entry.stamp {
             Some(SequenceStamp { producer: RequestSender::Gateway(from), sequence, .. }) => {
@@ -177,10 +176,7 @@ impl ShardLeader {
         self.push_retained_qos0(&entry.op, effects, cx);
         self.discard_overtaken_qos0(&entry.op, effects, cx.state);
         for effect in effects.drain(..) {
-            self.dispatch_effect(effect, cx);
-        }
-        if let Some(publish) = entry.op.publish() {
-            name_publisher(publish, cx.out, first_frame);
+            self.dispatch_effect(effect, &entry.op, cx);
         }
     }
 
@@ -272,11 +268,11 @@ impl ShardLeader {
         }
     }
 
-    fn dispatch_effect(&mut self, effect: SideEffect, cx: &mut LeaderContext<'_>) {
+    fn dispatch_effect(&mut self, effect: SideEffect, op: &Op, cx: &mut LeaderContext<'_>) {
         match effect {
             // `subscribers` is empty for QoS 1 and 2, which are delivered through the queues.
             SideEffect::Live { message, subscriber_gateways: subscribers } => {
-                self.push_live(&message, &subscribers, cx.state.time(), cx.out);
+                self.push_live(&message, publisher_of(op, &message), &subscribers, cx.state.time(), cx.out);
             }
             SideEffect::Ready(session) => self.pushes.schedule([session]),
             SideEffect::Bound(session) => self.pushes.schedule([session.session_id]),
@@ -286,7 +282,7 @@ impl ShardLeader {
             }
             SideEffect::CleanReady(clean_queue) => self.pushes.schedule_clean_queues([clean_queue]),
             SideEffect::Forward { to } => self.outboxes.schedule([to]),
-            SideEffect::Qos0Publish { .. } => self.push_qos0(effect, cx),
+            SideEffect::Qos0Publish { .. } => self.push_qos0(effect, op, cx),
             SideEffect::Evicted { session, gateway } => {
                 cx.out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
             }

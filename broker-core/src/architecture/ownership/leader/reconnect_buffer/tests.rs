@@ -36,7 +36,7 @@ impl ReconnectBuffer {
         let message = Message::new(TopicName::parse("t".into()).expect("valid"), "m".into(), QoS::AtMostOnce);
         let target = Qos0Recipient { session, retain: false, subscription_ids: Vec::new() };
         let clock = ClockReading { time: WallTime::default(), now };
-        self.keep(Qos0Sequence { term: Term(2), number }, Rc::new(message), target, clock);
+        self.keep(Qos0Sequence { term: Term(2), number }, Rc::new(message), None, target, clock);
     }
 
     fn take_numbers(&mut self, now: Instant) -> Vec<u64> {
