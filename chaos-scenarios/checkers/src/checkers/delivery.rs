@@ -165,6 +165,7 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
 ///   messages without an acknowledgement.
 /// - Sessions with any No Local subscription. Subscriptions that are shared, not granted, or
 ///   replaced later.
+/// - A QoS 1 or 2 message, if the client still received earlier ones in the last 2 s of its connection.
 pub(super) const PIPELINED_ORDER: Checker = Checker {
     number: 45,
     name: "PipelinedOrder",
@@ -178,6 +179,7 @@ pub(super) const PIPELINED_ORDER: Checker = Checker {
 /// - Connections that were refused, or whose DISCONNECT may have been lost.
 /// - The QoS 0 exemptions of `SubackEffective` (checker 24), which apply here to every QoS. The publisher
 ///   need not stay connected.
+/// - A QoS 1 or 2 message, if the subscriber still received earlier ones in the last 2 s of its connection.
 pub(super) const PROCESSED_BEFORE_DISCONNECT: Checker = Checker {
     number: 47,
     name: "ProcessedBeforeDisconnect",
@@ -219,7 +221,10 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
                 && sub.matches(&message.topic)
         });
         if let Some(sub) = asked
-            && is_judged!(model, "deliveries", has_reason(model, lifetime, message) => HAS_REASON)
+            && is_judged!(model, "deliveries",
+                left_with_backlog(model, lifetime, conn, message) => LEFT_WITH_BACKLOG,
+                has_reason(model, lifetime, message) => HAS_REASON,
+            )
             && !arrived.contains(&(lifetime.no, message.tag))
         {
             let what = format!(
@@ -329,6 +334,27 @@ fn while_resubscribing(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
 /// verifies the recorded reason.
 pub(super) const HAS_REASON: &str = "the broker recorded a drop reason";
 
+const LEFT_WITH_BACKLOG: &str = "the subscriber left while it received earlier messages";
+
+/// Whether `message` may have waited for the in-flight window of `conn` until the close, behind earlier messages.
+fn left_with_backlog(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+    message: &Publication<'_>,
+) -> bool {
+    let Some((_, closed_at, _)) = conn.closed.filter(|_| message.qos != QoS::AtMostOnce) else {
+        return false;
+    };
+    let deliveries = model.deliveries_of(lifetime.no).iter().rev();
+    deliveries.take_while(|it| model.at(it.index) + QOS0_DELAY_MAX > closed_at).any(|it| {
+        let earlier = it.tag.and_then(|tag| model.published.get(&tag));
+        it.conn == conn.id
+            && it.publish.qos != QoS::AtMostOnce
+            && earlier.is_some_and(|earlier| earlier.first().index < message.first().index)
+    })
+}
+
 /// The maximum delivery time of a QoS 0 message while no fault is active.
 pub(super) const QOS0_DELAY_MAX: Duration = Duration::from_secs(2);
 
@@ -386,6 +412,8 @@ fn missed(
                 has_client_fault(model, conn, sent_at) => "a fault affected the subscriber",
                 is_throttled && conn.closed.is_some() => "a threshold limits throughput, and the subscriber left",
                 !lifetime.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
+                sub.options.qos != QoS::AtMostOnce && left_with_backlog(model, lifetime, conn, message)
+                    => LEFT_WITH_BACKLOG,
                 has_reason(model, lifetime, message) => HAS_REASON,
             );
             if is_judged && !arrived.contains(&(lifetime.no, message.tag)) {

@@ -92,16 +92,21 @@ fn uncaused_gap(
             && has_always_worked(model, *node)
     });
     // Such a node may not reach the working copy.
-    let has_faulty_importer = model.archive.commands.iter().any(|it| {
+    let faulty_imports = Vec::from_iter(model.archive.commands.iter().filter(|it| {
         matches!(it.command, ArchiveCommand::Import { .. } | ArchiveCommand::Restore)
             && !has_always_worked(model, it.node)
-    });
+    }));
+    let has_imported_row = |gap: &ArchiveGap| {
+        let mut rows = faulty_imports.iter().flat_map(|it| it.imported);
+        rows.any(|row| (gap.from_ms..=gap.to_ms).contains(&row.arrived_ms))
+    };
     finals.iter().find_map(|export| {
         is_judged!(model, "final exports", holder.is_none() => "each copy has had a fault").then_some(())?;
         let mut gaps = export.output.gaps.iter();
         let gap = gaps.find(|gap| match gap.reason {
             GapReason::WrongClock => clocks.spread_ms() == 0,
-            GapReason::MissedImport => !has_faulty_importer,
+            GapReason::MissedImport => faulty_imports.is_empty(),
+            GapReason::Damaged if has_imported_row(gap) => false,
             _ => !precedes_old_holder(model, clocks, gap),
         })?;
         let why = format!("node {} has held a copy from the start, without any fault", holder?);

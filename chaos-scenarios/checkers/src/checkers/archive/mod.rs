@@ -65,7 +65,7 @@ pub(super) const DELETIONS_ARE_EXACT: Checker = Checker {
 /// - A gap in an export during a fault or within 2 s of one, or while versions are mixed.
 /// - A gap in a final export, if each original holder has had a fault, or a queue that was full or deleted. A
 ///   `wrong_clock` gap, if the clocks differed. A gap at the start of a filter, while versions were mixed. A
-///   `missed_import` gap, if a node with a fault has run an import.
+///   `missed_import` gap, if a node with a fault has run an import, and a `damaged` gap over that import.
 /// - Final exports may differ in readings that a deletion or the retention may remove, that a fault hides, that
 ///   belong to an unfinished import, or that a removed filter has recorded although it was not in effect.
 /// - They may also differ in a reading that all copies had lost before one regained it, if a reported gap covers it

@@ -28,11 +28,15 @@ pub(super) fn expected<'e, 'm, 'a>(
     evidence: &'e BackupHistories<'m, 'a>,
 ) -> impl Iterator<Item = (Vec<&'e Session<'m, 'a>>, MessageId)> {
     let source = evidence.source;
+    // A salvage applies entries that no node has applied, so a drop from a full queue has no report.
+    let may_hide_drops = super::salvage_report(source.history).is_some() && has_low_queue_limits(evidence);
     let all = evidence.sessions.iter().flat_map(move |session| {
         let messages = source.expected.iter().filter(move |expected| {
             let stays_subscribed = source.subs_of(expected.lifetime)[expected.sub].unsubscribing.is_none();
             let is_binding = expected.acknowledged < evidence.began
-                || (stays_subscribed && evidence.sent_to_target.contains_key(&expected.tag));
+                || (stays_subscribed
+                    && !may_hide_drops
+                    && evidence.sent_to_target.contains_key(&expected.tag));
             expected.lifetime == session.lifetime.no
                 && !expected.excusable
                 && expected.missing == DeliveryStatus::No
@@ -87,6 +91,11 @@ fn receivers<'e, 'm, 'a>(
     };
     let members = evidence.members_of(sub);
     (members.iter().all(passes_on) && evidence.source.scenario.acl.is_empty()).then_some(members)
+}
+
+fn has_low_queue_limits(evidence: &BackupHistories<'_, '_>) -> bool {
+    let (limits, default) = (&evidence.source.scenario.topology.nodes[0].limits, Limits::default());
+    limits.queue_messages_max < default.queue_messages_max || limits.queue_bytes_max < default.queue_bytes_max
 }
 
 fn may_have_expired(evidence: &BackupHistories<'_, '_>, message: &Publication<'_>) -> bool {

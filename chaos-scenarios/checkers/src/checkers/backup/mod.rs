@@ -35,6 +35,7 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
 /// - Shared messages that may wait for an absent member, or may have gone with QoS 2 to a member that is not
 ///   restored. \[MQTT-4.8.2-5\]
 /// - The shards that a salvage reports, and as many items as it reports lost.
+/// - A message that was unacknowledged at a salvage, if the queue limits are lowered.
 pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
     number: 74,
     name: "RestoreLosesNothing",

@@ -338,7 +338,10 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
 
     fn has_violated_protocol(&self) -> bool {
         let exchanges = &self.exchanges;
+        let lacks_connect =
+            self.cx.model.faults.socket(self.conn).is_some_and(|it| it.first_read_at().is_none());
         exchanges.has_misplaced_packet
+            || (lacks_connect && self.has_timed_out())
             || !exchanges.unsolicited.is_empty()
             || exchanges.unanswered_filters().any(|filter| exchanges::parse_filter(filter).is_none())
             || exchanges

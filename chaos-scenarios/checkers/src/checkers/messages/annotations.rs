@@ -98,7 +98,8 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
         );
         // A resent message can be accepted again after its first delivery.
         let accepted = if message.sent.len() > 1 { delivery.index } else { acceptances[&message.tag] };
-        let possible = possible_times(model, message, model.at(accepted));
+        let possible =
+            possible_times(model, message, model.at(accepted), clock_settings(model, model.at(accepted)));
         let problem = match times[..] {
             _ if !is_judged => return None,
             [time] if !time.parse().is_ok_and(|time| possible.iter().any(|range| range.contains(&time))) => {
@@ -121,11 +122,15 @@ pub(in crate::checkers) fn without_measured_time(
     message: &Publication<'_>,
     delivery: &Delivery<'_>,
 ) -> Publish {
-    let possible = possible_times(model, message, model.at(delivery.index));
-    // A step of the sender's clock changes the age of the messages that wait for the bridge.
-    let has_step =
-        model.faults.windows.iter().any(|window| matches!(window.kind, FaultKind::WallJump { .. }));
-    let is_possible = |time| has_step || possible.iter().any(|range| range.contains(&time));
+    let (at, mut relayed) = (model.at(delivery.index), BTreeSet::new());
+    // The receiver may subtract the message's age from its own clock. The age is the difference between the
+    // clocks of the bridge and of the publisher's node.
+    let settings = clock_settings(model, at);
+    for (publisher, bridge) in settings.iter().flat_map(|a| settings.iter().map(move |b| (a, b))) {
+        relayed.extend(settings.iter().map(|receiver| (receiver + publisher).saturating_sub(*bridge)));
+    }
+    let possible = possible_times(model, message, at, relayed);
+    let is_possible = |time| possible.iter().any(|range| range.contains(&time));
     let mut publish = delivery.publish.clone();
     let properties = &mut publish.user_properties;
     let measured = properties
@@ -142,11 +147,12 @@ fn arrival_times<'a>(delivery: &Delivery<'a>) -> Vec<&'a str> {
     properties.filter(|(name, _)| name == ARRIVAL_PROPERTY).map(|(_, value)| &value[..]).collect()
 }
 
-/// The readings of the nodes' wall clocks from the publication of `message` to `accepted_at`.
+/// The readings of wall clocks with the given `settings`, from the publication of `message` to `accepted_at`.
 fn possible_times(
     model: &Model<'_>,
     message: &Publication<'_>,
     accepted_at: Instant,
+    settings: BTreeSet<u64>,
 ) -> Vec<RangeInclusive<u64>> {
     let (from, error_ms) = match message.will_of {
         Some(_) if may_hide_downtime(model, accepted_at) => (Instant::ZERO, WILL_ERROR_MS),
@@ -155,11 +161,17 @@ fn possible_times(
     };
     // Between two readings of its wall clock, a node follows its monotonic clock.
     let error_ms = error_ms + model.faults.clock_drift_between(Instant::ZERO, accepted_at).as_millis() as u64;
+    let range = |wall_ms: u64| {
+        (wall_ms + from.as_millis()).saturating_sub(error_ms)..=wall_ms + accepted_at.as_millis() + error_ms
+    };
+    settings.into_iter().map(range).collect()
+}
+
+/// Each setting that a node's wall clock has had up to `until`, as its reading at the start of the run.
+fn clock_settings(model: &Model<'_>, until: Instant) -> BTreeSet<u64> {
     let settings = model.scenario.topology.nodes.iter().flat_map(|spec| {
         let steps = model.faults.windows.iter().filter_map(move |window| match *window.kind {
-            FaultKind::WallJump { node, by_ms } if node == spec.node && window.from <= accepted_at => {
-                Some(by_ms)
-            }
+            FaultKind::WallJump { node, by_ms } if node == spec.node && window.from <= until => Some(by_ms),
             _ => None,
         });
         [0].into_iter().chain(steps).scan(spec.wall_ms, |wall_ms, by_ms| {
@@ -167,10 +179,7 @@ fn possible_times(
             Some(*wall_ms)
         })
     });
-    let range = |wall_ms: u64| {
-        (wall_ms + from.as_millis()).saturating_sub(error_ms)..=wall_ms + accepted_at.as_millis() + error_ms
-    };
-    settings.collect::<BTreeSet<_>>().into_iter().map(range).collect()
+    settings.collect()
 }
 
 /// Whether a node has started by `at` with a wall clock that was set back.

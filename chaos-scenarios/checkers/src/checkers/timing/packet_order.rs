@@ -128,7 +128,10 @@ fn flow_limited_from(model: &Model<'_>, lifetime: &SessionLifetime<'_>, conn: &C
     let full = conn.indexes.iter().copied().find(|index| {
         match &model.record(*index).kind {
             EventKind::Received { packet: Packet::Publish(publish), .. } => {
-                messages += u16::from(publish.qos != QoS::AtMostOnce);
+                // A queued QoS 0 message takes a position in the window too.
+                let message = publish.tag().and_then(|tag| model.published.get(&tag));
+                let is_queued = conn.resumed() && message.is_some_and(|it| model.queues_qos0(it));
+                messages += u16::from(publish.qos != QoS::AtMostOnce || is_queued);
                 bytes += publish.payload.len() as u64 + OVERHEAD_BYTES;
             }
             EventKind::Received { packet: Packet::PubRel(_), .. } => messages += 1,
