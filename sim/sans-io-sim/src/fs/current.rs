@@ -2,6 +2,9 @@
 
 use crate::disk::Disk;
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+static CALLS_WITHOUT_DISK: AtomicU64 = AtomicU64::new(0);
 
 enum DiskSource {
     Fixed(Disk),
@@ -49,10 +52,18 @@ pub fn current_disk() -> Disk {
         #[cfg(feature = "turmoil")]
         DiskSource::Selected(select) => select(),
     });
+    if disk.is_none() {
+        CALLS_WITHOUT_DISK.fetch_add(1, Ordering::Relaxed);
+    }
     disk.expect(
         "this thread has no simulated disk; use `sans_io_sim::fs` in a `CrashTest` or a `Campaign`, or \
          wrap the thread's code in `fs::with_disk`",
     )
+}
+
+/// The number of file calls in this process that have panicked, because their thread had no disk.
+pub(crate) fn calls_without_disk() -> u64 {
+    CALLS_WITHOUT_DISK.load(Ordering::Relaxed)
 }
 
 /// Reinstates the previous source, also after a panic.

@@ -73,6 +73,7 @@ mod metadata;
 mod options;
 mod path;
 
+pub(crate) use current::calls_without_disk;
 #[cfg(feature = "turmoil")]
 pub(crate) use current::with_selected_disk;
 pub use current::{current_disk, with_disk};

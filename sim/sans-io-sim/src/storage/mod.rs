@@ -94,7 +94,20 @@
 //! # Limits
 //!
 //! The recording holds one interleaving of the engine's threads. A closure must join these threads before it
-//! returns; their panics are seen only if it propagates them. The recovery must depend only on the disk and
+//! returns; their panics are seen only if it propagates them, or if a thread has no disk:
+//!
+//! ```
+//! use sans_io_sim::{fs, storage::CrashTest};
+//!
+//! let workload = |_: &_| {
+//!     let _ignored = std::thread::spawn(|| fs::write("state", "1")).join();
+//!     Ok(fs::write("log", "done")?)
+//! };
+//! let report = CrashTest::new(workload, |_| Ok(())).try_run();
+//! assert!(report.failures[0].message.contains("had no simulated disk"));
+//! ```
+//!
+//! The recovery must depend only on the disk and
 //! on [`Process::acknowledged`], or else a skipped disk can hide a bug.
 //!
 //! A recovery fails as endless after 100,000 disk calls, plus two for each byte of its files. A deadlock, or

@@ -12,6 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The start of the message of a failure that is a panic.
 pub(super) const PANIC: &str = "panic: ";
 
+/// A thread does not reveal its parent, so it may belong to a concurrent test.
+const THREAD_WITHOUT_DISK: &str = "a thread of this test process had no simulated disk, and panicked at its first \
+                                   file call; wrap the thread's code in `fs::with_disk`";
+
 /// The number of disk calls that a recovery may make, besides two for each byte of its files.
 const RECOVERY_CALLS_MAX: u64 = 100_000;
 /// An upper bound on the disk calls with which a workload resolves a path and reads the file.
@@ -117,6 +121,7 @@ impl RecordedRun {
         let (disk, inherited, limit) = (&process.disk, process.lock().len(), process.disk.calls_left());
         disk.record_calls();
         disk.record_reads();
+        let calls_without_disk = fs::calls_without_disk();
         let result = panics::guarded(|| process.run(code));
         // Stop any thread that the engine has left behind. The lock keeps it from acknowledging meanwhile.
         let mut acknowledged = process.lock();
@@ -130,6 +135,9 @@ impl RecordedRun {
         let error = match result {
             _ if is_endless => {
                 Some(format!("the recovery does not end: it made {RECOVERY_CALLS_MAX} or more disk calls"))
+            }
+            Ok(Ok(())) if fs::calls_without_disk() > calls_without_disk => {
+                Some(THREAD_WITHOUT_DISK.to_owned())
             }
             Ok(result) => result.err().map(|ProcessError(error)| with_path(error, disk)),
             Err(panic) => Some(format!("{PANIC}{}", with_path(panic, disk))),
