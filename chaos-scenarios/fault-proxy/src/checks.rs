@@ -74,7 +74,7 @@ pub(crate) const CATALOGUE: [CheckDescription; 26] = [
     CheckDescription {
         check: Check::PublishEveryReading,
         clauses: ["", ""],
-        needs: "--sequence, and two readings; for a one-shot program, --restart",
+        needs: "two readings with a counter, in `seq` or the field of --sequence; for a one-shot program, --restart",
         change: "use one counter and QoS 1, and keep each reading until it is acknowledged",
     },
     CheckDescription {

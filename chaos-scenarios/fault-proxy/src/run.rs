@@ -56,6 +56,15 @@ pub struct TestSetup {
     pub timing: Timeouts,
 }
 
+impl TestSetup {
+    /// The field whose gaps are reported. There is no default for a client that may pass on the numbers of the
+    /// broker's own messages.
+    fn sequence_field(&self) -> Option<&str> {
+        let default = self.payload.as_ref().is_none_or(|payload| !payload.is_numbered()).then_some("seq");
+        self.sequence.as_deref().or(default)
+    }
+}
+
 /// A finished run.
 pub(crate) struct FinishedRun {
     pub(crate) history: Vec<Record>,
@@ -127,7 +136,7 @@ impl ProxyEndpoint {
             bytes: 0,
         };
         driver.update_listeners()?;
-        let mut monitor = RunMonitor::new(plan, setup.sequence.clone());
+        let mut monitor = RunMonitor::new(plan, setup.sequence_field().map(str::to_owned));
         let (mut now, mut last_turn) = (Duration::ZERO, Instant::now());
         while observer.goes_on() && !driver.is_full() {
             // Sample the exit first, so that this turn still reads the program's last packets and output.

@@ -25,7 +25,7 @@ const LOG_EVERY: u64 = 15;
 const AFTER_HELP: &str = "\
 Examples:
   chaos client -- python3 sensor.py
-  chaos client --tls --sequence seq -- ./sensor {host} {port} {ca}
+  chaos client --tls --sequence meta.n -- ./sensor {host} {port} {ca}
   chaos client --stored 'cat {dir}/rows.csv' -- ./logger {dir}/rows.csv
   chaos client --deliver 21.5 -- mosquitto_sub -h {host} -p {port} -q 2 -t 'lab/#'
   chaos client --listen 0.0.0.0:1883
@@ -60,6 +60,7 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "PAYLOAD", conflicts_with = "broker")]
     deliver: Option<String>,
     /// Report gaps in this counter of the client's payloads: a JSON field, NAME of NAME=7, or a column number
+    /// [default: seq, if the payloads have it]
     #[arg(long, value_name = "FIELD")]
     sequence: Option<String>,
     /// Deliver numbered messages, kill and restart the program, and expect them in this command's output
