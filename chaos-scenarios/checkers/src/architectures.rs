@@ -7,7 +7,7 @@ use crate::model::Model;
 use broker_core::extension::{self, Extension, Overlay};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, Federation, ForwardPolicy, PartitionPolicy, RoutingPolicy};
-use sim::history::{EventKind, Packet};
+use sim::history::{EventKind, Packet, QoS};
 use sim::scenario::{Architecture as Kind, BrokerOption, FaultKind, Scenario};
 use std::sync::OnceLock;
 
@@ -77,6 +77,8 @@ pub enum Occasion {
     /// A violation is excused if its message was published before the subscription could propagate to the
     /// other nodes.
     Untold,
+    /// A violation is excused unless its message was published by a client, and delivered with QoS 2.
+    BelowQos2,
 }
 
 impl Shortcoming {
@@ -111,16 +113,24 @@ fn may_have_aged_in_transit(model: &Model<'_>, violation: &Violation) -> bool {
 impl Occasion {
     fn is_met(self, model: &Model<'_>, violation: &Violation) -> bool {
         if self == Occasion::Partition {
-            return model.faults.disturbed(Instant::ZERO, violation.at);
+            return may_have_split(model, violation.at);
         }
         let records = || violation.causes.iter().map(|index| model.record(*index));
+        if self == Occasion::BelowQos2 {
+            let message = violation.message.and_then(|tag| model.published.get(&tag));
+            return message.is_some_and(|message| message.will_of.is_some())
+                || records().any(|record| {
+                    matches!(&record.kind, EventKind::Received { packet: Packet::Publish(publish), .. }
+                        if publish.qos != QoS::ExactlyOnce)
+                });
+        }
         let sent = records()
             .filter(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Publish(_), .. }));
         let granted = records()
             .filter(|record| matches!(record.kind, EventKind::Received { packet: Packet::SubAck(_), .. }));
         let Some(sent_at) = sent.map(|record| record.at).min() else { return true };
         match self {
-            Occasion::Always | Occasion::Partition => true,
+            Occasion::Always | Occasion::Partition | Occasion::BelowQos2 => true,
             Occasion::Unrest => model.faults.disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
             Occasion::Untold => {
                 let propagated_at =
@@ -129,6 +139,18 @@ impl Occasion {
             }
         }
     }
+}
+
+/// Whether a node may have been unable to reach another one, while it served clients, at some time up to `until`.
+fn may_have_split(model: &Model<'_>, until: Instant) -> bool {
+    let is_for_nodes = |kind: &FaultKind| kind.node().is_some() || kind.is_between_nodes();
+    let mut has_clients = false;
+    let mut records = model.history.records.iter().take_while(|record| record.at <= until);
+    model.faults.windows.iter().any(|window| window.from <= until && is_for_nodes(window.kind))
+        || records.any(|record| {
+            has_clients |= matches!(record.kind, EventKind::Opened { .. });
+            has_clients && matches!(record.kind, EventKind::PeerUp { .. } | EventKind::PeerDown { .. })
+        })
 }
 
 /// How long a message may be in flight between healthy nodes.
@@ -194,6 +216,12 @@ const HALVES: Shortcoming = Shortcoming {
     when: Occasion::Partition,
 };
 
+const MOVING: Shortcoming = Shortcoming {
+    what: "a will, or a delivery below QoS 2, is repeated or overtaken while its session migrates",
+    breaks: &[3, 8, 13, 15, 18, 26, 32, 35],
+    when: Occasion::BelowQos2,
+};
+
 /// A node cannot tell a resent message from a new one, so it picks a shared subscription's member again.
 const SHARED_REPEATED: Shortcoming = Shortcoming {
     what: "a message that is repeated after a node or link failure can reach two members of a group",
@@ -217,7 +245,7 @@ pub const ALL: [Architecture; 8] = [
     Architecture {
         name: "routes",
         kind: federated(RoutingPolicy::Routes, ForwardPolicy::Durable),
-        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED, TWO_SESSIONS],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, MOVING, SHARED_REPEATED, TWO_SESSIONS],
     },
     Architecture {
         name: "routes-refusing",
@@ -226,7 +254,7 @@ pub const ALL: [Architecture; 8] = [
             forward: ForwardPolicy::Durable,
             partition_policy: PartitionPolicy::all(Availability::Refuse),
         }),
-        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, MOVING, SHARED_REPEATED],
     },
     Architecture { name: "ownership", kind: OWNERSHIP, shortcomings: &[] },
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },

@@ -58,13 +58,10 @@ impl Architecture for FederatedNode {
             {
                 self.on_connect(receipt, claim, attach, gateway);
             }
-            mut intent => {
-                if let (ClientIntent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router)
-                {
-                    router.route(message, gateway.now());
+            intent => {
+                if let Some(intent) = self.hold_if_paused(intent, gateway) {
+                    self.accept_intent(intent, gateway);
                 }
-                self.note_subscriptions(&intent);
-                self.local.on_intent(intent, gateway);
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
 //! [`Frame::Packets`] the MQTT bytes that follow.
 
+use super::migration_pause::MigrationId;
 use super::migration_state::{MigrationRequest, MigrationResponse, SessionChunk};
 use super::tree::{LinkCosts, LinkStateAdvertisement};
 use crate::api::Output;
@@ -9,6 +10,7 @@ use crate::base::format;
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::shard::MemberAvailability;
+use crate::topic::TopicFilter;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -26,8 +28,12 @@ pub(super) const SUPPORTS_ANNOTATIONS: u64 = 1 << 62;
 /// Like [`SUPPORTS_GROUPS`], for [`Frame::LinkCosts`]. Only a node with configured costs sets it.
 pub(super) const SUPPORTS_LINK_COSTS: u64 = 1 << 61;
 
+/// Like [`SUPPORTS_GROUPS`], for [`Frame::Pause`].
+pub(super) const SUPPORTS_PAUSES: u64 = 1 << 60;
+
 /// The bits of [`FederationHello::end`] that are not part of the handshake counter.
-pub(super) const FEATURES: u64 = SUPPORTS_GROUPS | SUPPORTS_ANNOTATIONS | SUPPORTS_LINK_COSTS;
+pub(super) const FEATURES: u64 =
+    SUPPORTS_GROUPS | SUPPORTS_ANNOTATIONS | SUPPORTS_LINK_COSTS | SUPPORTS_PAUSES;
 
 /// A message between federated nodes. The variant order is part of the wire format, so append new
 /// variants.
@@ -69,6 +75,12 @@ pub(super) enum Frame {
     LinkCosts(Vec<(NodeId, LinkCosts)>),
     /// A message between the routers of an extension.
     Control(Bytes),
+    /// Asks the recipient to hold the QoS 2 publishes that match the filters of a migrating session.
+    Pause { id: MigrationId, client_id: ByteString, filters: Vec<TopicFilter> },
+    /// The sender holds these publishes, and its earlier ones have arrived.
+    Paused(MigrationId),
+    /// Ends a pause.
+    Resume(MigrationId),
 }
 
 /// The handshake message of a federation link.
@@ -147,6 +159,9 @@ pub(in crate::architecture) fn purpose(bytes: &[u8]) -> Option<TrafficClass> {
         | Frame::ChunkAck { .. }
         | Frame::Cancel { .. }
         | Frame::Settled { .. }
+        | Frame::Pause { .. }
+        | Frame::Paused(_)
+        | Frame::Resume(_)
         | Frame::Complete { .. } => TrafficClass::Subscriptions,
         Frame::Hello(_)
         | Frame::LinkStates(_)
@@ -164,7 +179,7 @@ pub(super) fn send_frame(peer: NodeId, frame: &Frame, gateway: &mut Gateway) {
 #[cfg(test)]
 mod tests {
     use super::{
-        Bytes, FederationHello, Frame, LinkCosts, LinkStateAdvertisement, MigrationRequest,
+        Bytes, FederationHello, Frame, LinkCosts, LinkStateAdvertisement, MigrationId, MigrationRequest,
         MigrationResponse, NodeId, SessionChunk, describe_frame,
     };
     use crate::base::time::WallTime;
@@ -185,7 +200,8 @@ mod tests {
             moved: MigrationChunk::default(),
             is_transferred: true,
         };
-        let cases: [(Frame, &[u8], &[u8]); 16] = [
+        let id = MigrationId { holder: NodeId(1), requester: NodeId(2), number: 3 };
+        let cases: [(Frame, &[u8], &[u8]); 19] = [
             (Frame::Hello(HELLO), b"", &[32, 0, 0xAC, 2, 64, 0x80, 0x80, 0x40, 1]),
             (Frame::Packets { to: 7, taken: 0 }, b"\xC0\x00", &[32, 1, 7, 0, 0xC0, 0]),
             (Frame::Packets { to: 7, taken: 5 }, b"", &[32, 1, 7, 5]),
@@ -221,6 +237,13 @@ mod tests {
                 &[32, 13, 1, 1, 4, 1, 2, 9],
             ),
             (Frame::Control(Bytes::from_static(b"c")), b"", &[32, 14, 1, b'c']),
+            (
+                Frame::Pause { id, client_id: "c".into(), filters: Vec::new() },
+                b"",
+                &[32, 15, 1, 2, 3, 1, b'c', 0],
+            ),
+            (Frame::Paused(id), b"", &[32, 16, 1, 2, 3]),
+            (Frame::Resume(id), b"", &[32, 17, 1, 2, 3]),
         ];
         for (frame, packets, expected) in cases {
             let bytes = frame.encode(packets);
@@ -241,7 +264,7 @@ mod tests {
 
     #[test]
     fn malformed_frames_are_rejected() {
-        for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 15], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
+        for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 18], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
             assert_eq!(Frame::decode(&Bytes::copy_from_slice(bytes)), None, "{bytes:?}");
         }
     }

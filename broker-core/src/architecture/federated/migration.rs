@@ -20,7 +20,8 @@
 //! A node sends `Settled` to the holder once it routes the session's messages to the new node. The
 //! frame follows all messages that the node had already queued for the holder. Later messages from
 //! that node reach the new node directly, so the holder does not pass on its own copies of them. A
-//! message in flight during the switch may be delivered twice, even with QoS 2.
+//! message in flight during the switch may be delivered twice or out of order, so QoS 2 publishes are
+//! [paused](super::migration_pause) meanwhile.
 //!
 //! [`migration_routes`](super::migration_routes) lists the meanings of `Settled`.
 //!
@@ -60,7 +61,14 @@ impl FederatedNode {
         if is_end_of_turn {
             self.expire_early_settled(gateway);
         }
+        // A confirmed pause lets a migration continue, and a migration begins and ends pauses.
+        if all {
+            self.advance_pauses(gateway);
+        }
         self.advance_outbound_migrations(all, gateway);
+        if all {
+            self.advance_pauses(gateway);
+        }
         self.retry_deferred_requests(gateway);
     }
 
@@ -83,6 +91,7 @@ impl FederatedNode {
         for key in migrations.inbound.keys().into_iter().filter(|(node, _)| *node == peer) {
             migrations.inbound.remove(key);
         }
+        migrations.pauses.on_peer_down(peer);
         migrations.awaiting_routes.remove(&peer);
         migrations.uncommitted_routes.retain(|routes| routes.requester != peer);
         migrations.notices.retain(|_, notice| notice.holder != peer);

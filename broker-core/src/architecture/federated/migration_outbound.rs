@@ -4,13 +4,14 @@
 use super::FederatedNode;
 use super::frame::{Frame, send_frame};
 use super::inject_packet;
+use super::migration_pause::MigrationId;
 use super::migration_state::{
     MigrationRequest, MigrationResponse, OutboundMigration, OutboundStage, SessionChunk,
 };
 
 use crate::base::ids::{ConnId, NodeId, QueuePos};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{Connect, Disconnect, Packet, Version};
+use crate::codec::packet::{Connect, Disconnect, Packet, QoS, Version};
 use crate::gateway::Gateway;
 use crate::message::{Message, name_of_node, node_of};
 use crate::shard::SessionOwner;
@@ -33,8 +34,9 @@ impl FederatedNode {
         let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
         let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
         let is_sending =
-            self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.has_unacked_chunk());
-        if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {
+            self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.is_sending());
+        let is_switching = self.migrations.pauses.is_for_client(&request.client_id);
+        if is_attaching || is_sending || is_switching || self.is_migrating_in(&request.client_id) {
             // The session is being connected or transferred right now, so retry the request later.
             return self.migrations.deferred_requests.push((peer, request));
         }
@@ -87,6 +89,7 @@ impl FederatedNode {
             settled_early: BTreeMap::new(),
             has_arrived: false,
             adopted_end: QueuePos(0),
+            has_paused: false,
         };
         self.migrations.outbound.insert((peer, number), client_id, outbound);
     }
@@ -140,11 +143,12 @@ impl FederatedNode {
 
     /// Advances the outbound migrations that are due, or all of them.
     pub(super) fn advance_outbound_migrations(&mut self, all: bool, gateway: &mut Gateway) {
-        let (mut over, origin) = (Vec::new(), name_of_node(self.own));
+        let (mut over, mut pauses, origin) = (Vec::new(), Vec::new(), name_of_node(self.own));
         for (peer, number) in self.migrations.outbound.take_due(all) {
             let Some(outbound) = self.migrations.outbound.poll((peer, number)) else { continue };
             let (client_id, conn) = (outbound.client_id.clone(), outbound.conn);
-            let end = self.local.queue_end(&client_id);
+            let (id, end) =
+                (MigrationId { holder: self.own, requester: peer, number }, self.local.queue_end(&client_id));
             for (node, _) in outbound.settling.extract_if(.., |(_, lsn)| self.local.has_applied(*lsn)) {
                 outbound.settled.entry(node).or_insert(end);
             }
@@ -171,12 +175,22 @@ impl FederatedNode {
                     send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                     over.push((peer, number));
                 }
+                OutboundStage::Closing { .. } | OutboundStage::Sending
+                    if self.migrations.pauses.is_unconfirmed(id) => {}
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
                     let Some((mut moved, is_transferred)) =
                         self.local.next_migration_chunk(session, true, outbound.chunk_bytes, |_, _| false)
                     else {
                         continue;
                     };
+                    let exactly_once = moved.subscriptions.iter().filter(|(filter, subscription)| {
+                        subscription.options.qos == QoS::ExactlyOnce && filter.share().is_none()
+                    });
+                    let filters = Vec::from_iter(exactly_once.map(|(filter, _)| filter.clone()));
+                    if !filters.is_empty() && !std::mem::replace(&mut outbound.has_paused, true) {
+                        pauses.push((id, client_id, filters));
+                        continue;
+                    }
                     moved.set_origin(&origin);
                     if !outbound.was_last {
                         moved.inbound.clear();
@@ -249,6 +263,9 @@ impl FederatedNode {
                 let client_id = outbound.client_id.clone();
                 send_frame(peer, &Frame::Chunk { number, client_id, session_chunk }, gateway);
             }
+        }
+        for (id, client_id, filters) in pauses {
+            self.begin_pause(id, &client_id, &filters, gateway);
         }
         over.into_iter().for_each(|key| drop(self.migrations.outbound.remove(key)));
     }

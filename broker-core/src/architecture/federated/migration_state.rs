@@ -1,5 +1,6 @@
 //! The state of session migrations. The protocol is described in [`migration`](super::migration).
 
+use super::migration_pause::PublishPauses;
 use super::migration_table::MigrationTable;
 use crate::base::ids::{ConnId, Lsn, NodeId, QueuePos};
 use crate::base::time::{Instant, WallTime};
@@ -91,6 +92,7 @@ pub(super) struct SessionMigrations {
     pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
     /// The `Settled` frames for requesting nodes, which wait until the routes are committed. In log order.
     pub(super) uncommitted_routes: VecDeque<RouteConfirmation>,
+    pub(super) pauses: PublishPauses,
 }
 
 /// A CONNECT that waits for peers to respond to its migration request.
@@ -158,12 +160,14 @@ pub(super) struct OutboundMigration {
     /// The queue position after the last message received from a node that held the session earlier. Such a
     /// message may predate a node's route switch, although it was queued here after that node's `Settled`.
     pub(super) adopted_end: QueuePos,
+    /// Whether a [pause](super::migration_pause) was started for this migration.
+    pub(super) has_paused: bool,
 }
 
 impl OutboundMigration {
-    /// Whether a chunk of the session has been sent and is not acknowledged yet.
-    pub(super) fn has_unacked_chunk(&self) -> bool {
-        matches!(self.stage, OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. })
+    /// Whether the queue is split between the two nodes, or a chunk is not acknowledged yet.
+    pub(super) fn is_sending(&self) -> bool {
+        !matches!(self.stage, OutboundStage::Closing { .. } | OutboundStage::CatchingUp)
     }
 }
 

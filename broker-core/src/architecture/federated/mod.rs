@@ -17,6 +17,7 @@ mod local_subscriptions;
 mod migration;
 mod migration_inbound;
 mod migration_outbound;
+mod migration_pause;
 mod migration_routes;
 mod migration_state;
 mod migration_table;
@@ -43,14 +44,17 @@ use crate::codec::packet::{
 use crate::event::Event;
 use crate::extension::RoutingOptions;
 use crate::extension::routing::{Overlay, session_name};
-use crate::gateway::Gateway;
+use crate::gateway::{ClientIntent, Gateway};
 use crate::message::{audience, is_node, name_of_edge, name_of_node};
 use crate::shard::session::NEVER_S;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 pub use frame::describe_frame;
 pub(super) use frame::purpose;
-use frame::{FEATURES, FederationHello, Frame, SUPPORTS_ANNOTATIONS, SUPPORTS_GROUPS, SUPPORTS_LINK_COSTS};
+use frame::{
+    FEATURES, FederationHello, Frame, SUPPORTS_ANNOTATIONS, SUPPORTS_GROUPS, SUPPORTS_LINK_COSTS,
+    SUPPORTS_PAUSES,
+};
 use local_groups::LocalGroups;
 use local_subscriptions::{FilterChanges, LocalSubscriptions};
 use migration_state::SessionMigrations;
@@ -243,6 +247,9 @@ impl FederatedNode {
         if self.spanning_tree.as_ref().is_some_and(TreeForwarding::has_costs) {
             features |= SUPPORTS_LINK_COSTS;
         }
+        if self.migrates_sessions() {
+            features |= SUPPORTS_PAUSES;
+        }
         let link = self.link(peer);
         link.own += 1;
         let hello = FederationHello { end: link.own | features, receive_max, packet_bytes_max, is_new };
@@ -282,6 +289,7 @@ impl FederatedNode {
             (LinkStage::Established { theirs: hello.end & !FEATURES, conn }, None, true);
         link.is_new = hello.is_new;
         link.supports_link_costs = hello.end & SUPPORTS_LINK_COSTS != 0;
+        link.supports_pauses = hello.end & SUPPORTS_PAUSES != 0;
         self.router.iter_mut().for_each(|router| router.on_peer_up(peer, gateway.now()));
         self.advertise_all_filters(peer, gateway);
         self.resend_settled(peer, gateway);
@@ -347,6 +355,11 @@ impl FederatedNode {
                 self.on_settled(peer, requester, holder, number, gateway);
             }
             Frame::Complete { number } => self.on_moved(peer, number),
+            Frame::Pause { id, client_id, filters } => {
+                self.on_pause(id, client_id, filters, BTreeSet::new(), gateway);
+            }
+            Frame::Paused(id) => self.on_paused(peer, id),
+            Frame::Resume(id) => self.migrations.pauses.on_resume(id),
             Frame::Filters { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
@@ -361,6 +374,15 @@ impl FederatedNode {
                 link.conn().into_iter().filter(|_| taken > 0).for_each(|conn| gateway.on_sent(conn, taken));
             }
         }
+    }
+
+    /// Passes a client's request on to the local broker.
+    fn accept_intent(&mut self, mut intent: ClientIntent, gateway: &mut Gateway) {
+        if let (ClientIntent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router) {
+            router.route(message, gateway.now());
+        }
+        self.note_subscriptions(&intent);
+        self.local.on_intent(intent, gateway);
     }
 
     /// Passes the MQTT bytes received from peers to the gateway, unless reading is paused.

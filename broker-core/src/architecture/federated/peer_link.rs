@@ -48,6 +48,8 @@ pub(super) struct PeerLink {
     pub(super) has_filters: bool,
     /// Whether the peer's last `Hello` announced link costs.
     pub(super) supports_link_costs: bool,
+    /// Whether the peer's last `Hello` announced that it pauses publishes for a migration.
+    pub(super) supports_pauses: bool,
     /// False while reading from the peer is paused for backpressure.
     pub(super) reads: bool,
     /// Received MQTT bytes that are not processed yet. They count against the peer's send buffer.
@@ -68,6 +70,7 @@ impl PeerLink {
             is_new: false,
             has_filters: false,
             supports_link_costs: false,
+            supports_pauses: false,
             reads: true,
             unread: VecDeque::new(),
             taken: 0,

@@ -7,7 +7,7 @@
 mod bridge_copies;
 pub(super) mod bridge_state;
 mod dispatch;
-pub(super) mod order;
+pub(crate) mod order;
 pub(crate) mod publish;
 pub(super) mod refusal_order;
 
