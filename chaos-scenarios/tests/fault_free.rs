@@ -77,6 +77,8 @@ fn twin_runs_have_the_same_outcomes() {
     for name in ["twins/ownership", "twins/single-log"] {
         assert_check_holds(name, 0..short_or_full(4, 100));
     }
+    // A session reconnects while a leader that no longer accepts its `Bind` drains its QoS 0 messages.
+    assert_check_holds("twins/ownership", 3_600_078..3_600_079);
 }
 
 #[test]

@@ -64,7 +64,9 @@ impl ShardLeader {
             is_confirmed &= round.is_some_and(|round| round.is_confirmed && round.sent == sent);
         }
         let is_awaited = |session| self.pushes.waiting_since(session, cx.state).is_some();
-        let is_delivered = is_confirmed && !self.reconnect_buffer.sessions().any(is_awaited);
+        // Once forwarded entries are refused, a session's `Bind` cannot arrive before the transfer.
+        let awaits_bind = drain.accepts_forwards && self.reconnect_buffer.sessions().any(is_awaited);
+        let is_delivered = is_confirmed && !awaits_bind;
         // A steady stream of forwarded entries would keep the log from being applied to its end.
         drain.accepts_forwards &= !is_delivered;
         let has_timed_out = cx.clock.now.saturating_since(drain.since) >= DRAIN_TIMEOUT;

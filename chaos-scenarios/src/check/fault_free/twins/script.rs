@@ -47,6 +47,13 @@ pub(super) struct PauseBetweenRounds {
     pub(super) is_idle: bool,
 }
 
+impl PauseBetweenRounds {
+    /// The start of a random round before this pause.
+    pub(super) fn round_ms(self, rng: &mut Rng) -> u64 {
+        self.until_ms - PERIOD_MS + rng.below(ROUNDS) * ROUND_MS
+    }
+}
+
 pub(super) struct Script {
     pub(super) scenario: Scenario,
     pub(super) pauses: Vec<PauseBetweenRounds>,

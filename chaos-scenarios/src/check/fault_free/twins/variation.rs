@@ -1,14 +1,17 @@
-//! Changes to a cluster that its clients must not notice: options, and faults during the script's pauses.
+//! Changes to a cluster that its clients must not notice: options, transitions during the script's rounds, and
+//! faults during its pauses.
 
 use super::script::{PauseBetweenRounds, Script};
 use crate::generate::generator::cluster::upgrades::upgrade;
 use crate::generate::generator::low_threshold_range;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
-use sim::scenario::{BrokerOption, FaultKind, NodeSpec, Scenario, Threshold};
+use sim::scenario::{BrokerOption, BuggifyPoint, FaultKind, NodeSpec, Scenario, Threshold};
 
 /// The length of a fault. The cluster recovers in the rest of the pause.
 const FAULT_MS: u64 = 1_500;
+/// The length of a transition. It ends before the faults of the next pause.
+const TRANSITION_MS: u64 = 500;
 
 pub(super) struct ScenarioVariation {
     /// The script's scenario with the changes.
@@ -33,6 +36,13 @@ impl ScenarioVariation {
         };
         variation.set_option();
         for &pause in &script.pauses {
+            // A transition takes milliseconds, so it must begin just around the clients' actions.
+            let at_ms = pause.round_ms(&mut variation.rng) + 3 - variation.rng.below(15);
+            variation.begin_transition(script.spare, at_ms);
+            if variation.rng.chance(1, 2) {
+                let delay_ms = *variation.rng.pick(&[1, 3, 10, 100, 200]);
+                variation.begin_transition(script.spare, at_ms + delay_ms);
+            }
             if variation.rng.chance(2, 3) {
                 variation.outages.push(pause);
                 match pause.is_idle {
@@ -66,6 +76,25 @@ impl ScenarioVariation {
                 self.add(0, 0, FaultKind::LowThreshold { threshold, value });
             }
         }
+    }
+
+    /// Adds an operation that the manual calls harmless. Only `spare`, which has no clients, may stop serving.
+    fn begin_transition(&mut self, spare: NodeId, at_ms: u64) {
+        let nodes =
+            Vec::from_iter(self.scenario.topology.nodes.iter().filter(|it| !it.joins).map(|it| it.node));
+        let (node, point) = (*self.rng.pick(&nodes), BuggifyPoint::EarlyLeadershipTransfer);
+        let kind = match self.rng.below(9) {
+            0 if !self.is_reconfigured => return self.join(at_ms),
+            1 if !self.is_reconfigured => upgrade(spare, true),
+            2 if !self.is_reconfigured && nodes.len() > 3 => FaultKind::SetReplicas { replicas: 4 },
+            3 => FaultKind::Drain { node: spare },
+            4 => FaultKind::Stop { node: spare },
+            5 => FaultKind::ChangeSettings { node, count: 2, bytes: *self.rng.pick(&[20, 9_000]) },
+            6 => FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 },
+            _ => FaultKind::Buggify { point, node: None, one_in: 1 },
+        };
+        self.is_reconfigured |= matches!(kind, FaultKind::UpgradeFrom { .. } | FaultKind::SetReplicas { .. });
+        self.add(at_ms, TRANSITION_MS, kind);
     }
 
     /// Adds a fault of `node`, which has no clients.
