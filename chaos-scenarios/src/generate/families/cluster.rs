@@ -142,7 +142,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 /// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
 /// swarms. The dense swarms take about three seeds in ten, from the guided swarm and from the later rounds
 /// of the targeted families. The family for the latency budget takes one seed in 200, and those for the
-/// archive and the alerts one in 50, unless a dense swarm has it.
+/// archive and the alerts one in 50, unless a dense swarm has it. These two are random themselves, so they also
+/// take a third of the later rounds.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
@@ -182,6 +183,10 @@ pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     if !seed.is_multiple_of(2) && (round + index) % 3 < dense_thirds {
         return &DENSE_SWARM;
     }
+    if !seed.is_multiple_of(2) && round > 3 && (round + index) % 3 == 1 && seed % 30 != 29 {
+        // Neither family gets a seed with which it would run a single node.
+        return if seed % 6 == 5 { &alert_handover::FAMILY } else { &archived_readings::FAMILY };
+    }
     if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }
 }
 
@@ -195,7 +200,7 @@ mod tests {
         for family in all() {
             assert!((0..round).any(|seed| campaign_turn(seed).name == family.name), "{}", family.name);
             assert!(
-                (4 * round..6 * round).any(|seed| campaign_turn(seed).name == family.name),
+                (4 * round..7 * round).any(|seed| campaign_turn(seed).name == family.name),
                 "{}",
                 family.name
             );

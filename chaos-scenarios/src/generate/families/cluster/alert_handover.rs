@@ -14,7 +14,7 @@ pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 fn make(seed: u64) -> Scenario {
-    // The cluster campaign uses only even seeds, which must not run a single node.
+    // The cluster campaign avoids the seeds that run a single node.
     let mut builder = if seed % 10 == 9 { ScenarioBuilder::new(FAMILY.name, seed) } else { cluster(seed) };
     let safety_ms = builder.ms(18_000, 26_000);
     let sensor = builder.durable("sensor");

@@ -19,7 +19,7 @@ pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
 const SLOW_REPAIR_MS: u64 = 120_000;
 
 fn make(seed: u64) -> Scenario {
-    // The cluster campaign uses only even seeds, which must not run a single node.
+    // The cluster campaign avoids the seeds that run a single node.
     let mut builder =
         if seed % 6 == 5 { ScenarioBuilder::new(FAMILY.name, seed) } else { small_cluster(seed) };
     let safety_ms = builder.ms(6_500, 8_500);
