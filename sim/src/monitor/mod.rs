@@ -68,6 +68,8 @@ pub(crate) struct RunningNode<'a> {
     pub(crate) spec: &'a NodeSpec,
     pub(crate) broker: &'a dyn Broker,
     pub(crate) is_low_on_space: bool,
+    /// The number of distinct segment files that the process has written.
+    pub(crate) written_segments: usize,
 }
 
 #[derive(Debug, Default)]
@@ -412,7 +414,9 @@ impl StateMonitor {
             let can_progress = |node| awaited.is_empty() || awaited.contains(node);
             for node in nodes.keys().filter(|node| members.contains(**node) && can_progress(*node)) {
                 let replica = replicas.iter().find(|(id, replica)| id == node && replica.group == *group);
-                items.add_replica(*node, replica.map(|(_, replica)| *replica), history);
+                let segments =
+                    running.iter().find(|it| it.spec.node == *node).map_or(0, |it| it.written_segments);
+                items.add_replica(*node, replica.map(|(_, replica)| *replica), segments, history);
             }
             items.add_election(*group, history, &replicas);
         }

@@ -77,18 +77,21 @@ impl OutstandingWork {
     }
 
     /// Lists the replica of `node` as unfinished work if it lags behind its group or does not exist. The
-    /// arrival of a snapshot chunk counts as progress.
+    /// arrival of a snapshot chunk counts as progress. So does each further one of the node's `segments`, in any
+    /// shard, because a snapshot waits for its files.
     pub(super) fn add_replica(
         &mut self,
         node: NodeId,
         replica: Option<ReplicaView<'_>>,
+        segments: usize,
         history: &GroupHistory,
     ) {
         let name = &history.reference.name;
         let item = match replica {
             Some(replica) if replica.applied >= history.commit.index => return,
             Some(ReplicaView { applied, raft, .. }) => format!(
-                "the replica of {name} on node {node} stays behind, at index {applied} with {} snapshot pieces",
+                "the replica of {name} on node {node} stays behind, at index {applied} with {} snapshot pieces \
+                 and {segments} new segment files",
                 raft.map_or(0, RaftView::snapshot_pieces)
             ),
             None => format!("node {node} is a member of {name} without a replica"),

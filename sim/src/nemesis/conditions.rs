@@ -47,6 +47,7 @@ pub(super) fn add_conditions(scenario: &mut Scenario, has_delays: bool, until: I
     }
     if scenario.has_leaders() && rng.chance(1, 2) {
         let (piece_bytes, append_bytes) = (log_uniform(256, 4_096, rng), *rng.pick(&[256, 4_096, u64::MAX]));
+        let append_bytes = u64::max(append_bytes, scenario.append_bytes_min());
         for GroupLimits { piece_bytes_max, append_bytes_max, .. } in
             scenario.topology.nodes.iter_mut().map(|spec| &mut spec.groups)
         {

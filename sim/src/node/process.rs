@@ -352,7 +352,12 @@ impl Process {
     /// The view of this process that the state monitor inspects. `spec` is the node's configuration.
     pub(crate) fn for_monitor<'a>(&'a self, spec: &'a NodeSpec) -> RunningNode<'a> {
         let is_low_on_space = self.wal.is_low_on_space();
-        RunningNode { spec, broker: &*self.broker, is_low_on_space }
+        RunningNode {
+            spec,
+            broker: &*self.broker,
+            is_low_on_space,
+            written_segments: self.segment_io.written.len(),
+        }
     }
 
     /// Whether the process may exit: all writes are durable, no work is pending, and it has handed over

@@ -2,10 +2,11 @@
 
 use super::context::NodeContext;
 use crate::context::NodeEvent;
-use broker_core::internal::backlog::{SegmentIoQueues, SegmentRequest};
+use broker_core::internal::backlog::{SegmentId, SegmentIoQueues, SegmentRequest};
 use broker_core::time::Duration;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Wal, WalError};
+use std::collections::BTreeSet;
 
 /// The maximum duration of a segment read, in microseconds. A simulated read returns a few messages and a
 /// real one a thousand, so the full latency of a slow disk would be out of proportion.
@@ -15,6 +16,8 @@ const READ_US_MAX: u64 = 400;
 pub(super) struct SegmentIo {
     reads: Vec<SegmentRequest>,
     changes: Vec<SegmentRequest>,
+    /// The files that this process has written.
+    pub(super) written: BTreeSet<SegmentId>,
 }
 
 impl SegmentIo {
@@ -47,6 +50,9 @@ impl SegmentIo {
         let changes = if only_reads { Vec::new() } else { std::mem::take(&mut self.changes) };
         cx.context.trace("segments", &[cx.index(), self.reads.len() as u64, changes.len() as u64], b"");
         for request in self.reads.drain(..).chain(changes) {
+            if let SegmentRequest::Write(id, _) = &request {
+                self.written.insert(*id);
+            }
             port.completions.extend(wal.execute(request)?);
         }
         Ok(())

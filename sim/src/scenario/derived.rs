@@ -69,6 +69,13 @@ impl Scenario {
         Threshold::ALL.iter().any(|it| it.limits_throughput() && self.threshold(*it).is_some())
     }
 
+    /// The smallest limit on a Raft append that can carry the workloads. With one entry in each, the appends in
+    /// flight carry only a few thousand entries a second.
+    pub fn append_bytes_min(&self) -> u64 {
+        let mut workloads = self.clients.iter().filter_map(|client| client.workload.as_ref());
+        if workloads.any(|load| load.pause_ms.max == 0) { 2_000 } else { 0 }
+    }
+
     /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
     /// limits apply only when disk space is low, but lowered limits always apply.
     pub fn backlog_options(&self, node: &NodeSpec) -> BacklogOptions {

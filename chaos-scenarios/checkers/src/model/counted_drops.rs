@@ -20,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 enum EnqueueEvidence {
     /// The message is owed, or was in flight.
     Certain,
-    /// The broker accepted the message, which cannot expire, for a session that had subscribed and lasts to the end.
+    /// The broker accepted the message, which cannot expire, for a session that had subscribed. That session
+    /// lasts to the end, or was resumed afterwards.
     Likely,
     Possible,
 }
@@ -110,7 +111,7 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
             let mut own =
                 own.filter(|sub| sub.matches(topic) && sub.perhaps(*sent, RecordIndex::MAX)).peekable();
             if !latest.contains_key(&(*tag, false)) && own.peek().is_some() {
-                let is_likely = lifetime.at_rest
+                let is_likely = (lifetime.at_rest || *stored < Some(model.last_conn(lifetime).opened))
                     && !latest.contains_key(&(*tag, true))
                     && own.any(|sub| {
                         Some(sub.requested) < *stored && (!sub.is_shared() || sub.options.filter == name)

@@ -193,6 +193,7 @@ fn disagreement<'a>(
                     is_missing && was_lost_by_all(model, row) && is_loss_allowed() => "all copies had lost the reading",
                     is_missing && may_be_in_one_copy(model, row, known, begun)
                         => "its import is unfinished, or its filter was being removed",
+                    is_missing && row.id >= 0 && precedes_start(model, row, known) => "its filter had not started",
                 ) && is_missing
                 {
                     let what = format!(
@@ -208,6 +209,16 @@ fn disagreement<'a>(
         }
     }
     None
+}
+
+/// Whether `row` existed at the record `known`, before any filter for it had started, and arrived before that start.
+/// The holders subscribe one after another.
+fn precedes_start(model: &Model<'_>, row: &ArchivedReading, known: RecordIndex) -> bool {
+    let first = model.archive.policies.iter().find_map(|(index, policy)| {
+        let filters = policy.filters.iter().filter(|it| covers(&it.filter, &row.topic));
+        Some((*index, filters.filter_map(|it| it.since_ms).min()?))
+    });
+    first.is_some_and(|(started, since_ms)| known < started && row.arrived_ms <= since_ms)
 }
 
 /// Whether no store had `row` for a time. A copy cannot know that another one has regained it, before their periodic

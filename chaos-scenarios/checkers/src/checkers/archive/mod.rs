@@ -67,7 +67,7 @@ pub(super) const DELETIONS_ARE_EXACT: Checker = Checker {
 ///   `wrong_clock` gap, if the clocks differed. A gap at the start of a filter, while versions were mixed. A
 ///   `missed_import` gap, if a node with a fault has run an import, and a `damaged` gap over that import.
 /// - Final exports may differ in readings that a deletion or the retention may remove, that a fault hides, that
-///   belong to an unfinished import, or that a removed filter has recorded although it was not in effect.
+///   belong to an unfinished import, or that a filter has recorded before its start or after its removal.
 /// - They may also differ in a reading that all copies had lost before one regained it, if a reported gap covers it
 ///   as in checker 101, or its filter was not in effect.
 pub(super) const GAPS_ARE_NECESSARY: Checker = Checker {

@@ -26,7 +26,10 @@ pub(crate) fn change(scenario: &mut Scenario, rng: &mut Rng) {
     let old = *rng.pick(&founders);
     match rng.below(if enough { 7 } else { 5 }) {
         0 | 1 => {
-            join(scenario, from_ms);
+            let (new, mut loss) = (join(scenario, from_ms), rng.fork("lost while joining"));
+            if loss.chance(1, 3) {
+                replace(scenario, from_ms + *loss.pick(&[10, 100, 400]), new, true);
+            }
         }
         2 => replace(scenario, from_ms, old, true),
         3 => replace(scenario, from_ms, old, false),

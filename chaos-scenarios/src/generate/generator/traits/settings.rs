@@ -47,10 +47,11 @@ pub(super) fn many_shards(builder: &mut SwarmBuilder<'_>) {
 pub(super) fn low_replication_limits(builder: &mut SwarmBuilder<'_>) {
     // A leader accepts at most `uncommitted_bytes_max` in each tick, so heavy workloads need higher limits.
     let scale: u16 = if builder.has_large_payloads() || builder.base_operations() > 1_500 { 50 } else { 1 };
+    let append_bytes_min = builder.scenario.append_bytes_min();
     let mut limits = None;
     let are_equal = builder.rng.chance(2, 3);
     for index in 0..builder.scenario.topology.nodes.len() {
-        let append_bytes_max = builder.pick(&[0, 200, 1_000, 1 << 20]);
+        let append_bytes_max = builder.pick(&[0, 200, 1_000, 1 << 20]).max(append_bytes_min);
         let drawn = GroupLimits {
             kept_entries_max: builder.pick(&[0, 1, 5, 30]),
             kept_bytes_max: builder.pick(&[1_000, 10_000, 1 << 20]),
