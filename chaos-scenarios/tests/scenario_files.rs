@@ -162,3 +162,65 @@ fn an_archive_survives_the_store_faults_of_a_file() {
     sandbox.write("archive.toml", include_str!("data/archive.toml"));
     sandbox.expect("chaos run archive.toml --seeds 5", 0, &[]);
 }
+
+/// A file with a sensor, a logger with `filter`, and `faults`.
+fn logger_file(filter: &str, faults: &str) -> String {
+    format!(
+        "duration = \"4s\"\nfault = [{faults}]\nclient = [\n\
+         {{ name = \"sensor\", publish = \"lab/t\", every = \"200ms\" }},\n\
+         {{ name = \"logger\", subscribe = \"{filter}\" }},\n]\n"
+    )
+}
+
+#[test]
+fn a_campaign_fails_if_it_misses_the_fault_or_the_subscribers_of_its_file() {
+    let sandbox = Sandbox::new();
+    for (filter, at, reason) in
+        [("labs/#", "2s", "no seed delivered a message"), ("lab/#", "30s", "no seed reached the fault f0")]
+    {
+        sandbox.write("a.toml", &logger_file(filter, &format!("{{ kind = \"kill\", at = \"{at}\" }}")));
+        sandbox.expect("chaos run a.toml --seeds 2", 2, &[reason]);
+        sandbox.expect("chaos replay a.toml 1", 0, &[]);
+        sandbox.expect(
+            "for i in 1 2; do chaos run a.toml --seeds 2 --shard $i/2 --json $i.json; done",
+            0,
+            &[],
+        );
+        sandbox.expect("chaos merge 1.json 2.json", 2, &[reason]);
+        sandbox.expect("(echo 'seed = 0'; cat a.toml) > b.toml; chaos run b.toml --seeds 2", 0, &[]);
+    }
+}
+
+#[test]
+fn an_early_acknowledgement_harms_no_run_without_a_crash() {
+    let sandbox = Sandbox::new();
+    sandbox.write(
+        "a.toml",
+        &format!("nodes = 3\n{}", logger_file("lab/#", "{ kind = \"backup\", at = \"3s\" }")),
+    );
+    sandbox.expect("chaos run a.toml --seeds 2 --seeded-bug early-acknowledgement", 0, &[]);
+}
+
+#[test]
+fn a_known_limitation_is_counted_and_fails_a_strict_campaign() {
+    let (sandbox, run) = (Sandbox::new(), "chaos run --scenario routes/two-sessions --seeds 2");
+    sandbox.expect(run, 0, &["under a known limitation", "gets a second one"]);
+    sandbox.expect(&format!("{run} --strict"), 1, &["chaos replay routes/two-sessions 0 --strict: "]);
+}
+
+#[test]
+fn a_forwarding_loop_is_reported_with_its_path() {
+    let sandbox = Sandbox::new();
+    // A large payload travels in a frame of its own.
+    for payload in [10, 20_000] {
+        let clients = logger_file("lab/#", "").replace("every", &format!("payload = {payload}, every"));
+        sandbox.write("a.toml", &format!("nodes = 3\narchitecture = \"flooding\"\n{clients}"));
+        let text = sandbox.expect("chaos replay a.toml 1 --seeded-bug passed-on", 1, &["NoForwardingLoop"]);
+        let (_, rest) = text.split_once("circulates through the nodes ").expect("the report has the path");
+        let path: Vec<&str> = rest.split(", ").take_while(|node| node.len() == 1).collect();
+        assert!(
+            path.len() == 4 && path[0] == path[3] && ["1", "2", "3"].iter().all(|it| path.contains(it)),
+            "{text}"
+        );
+    }
+}

@@ -18,6 +18,11 @@ pub trait BrokerFactory {
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String>;
+
+    /// Whether the state monitor checks the cores. Otherwise a bug shows only in its effects on clients.
+    fn is_monitored(&self) -> bool {
+        true
+    }
 }
 
 impl<F> BrokerFactory for F
@@ -53,9 +58,45 @@ impl BrokerFactory for CoreFactory {
 }
 
 /// Implements methods of [`Broker`] by forwarding them to the wrapped broker in a field, as in
-/// `forward_broker!(core: set_wall, deadline);`. A method that is not listed keeps its default.
+/// `forward_broker!(core: set_wall, deadline);`. A method that is not listed keeps its default. Without a
+/// list, all methods but `handle` and `drain` are forwarded.
 #[macro_export]
 macro_rules! forward_broker {
+    ($field:ident) => {
+        $crate::forward_broker!(
+            $field: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, metadata, prove_user,
+            proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
+            set_auth_methods, set_memory, segment_port, inspect
+        );
+
+        fn inspect_mut(&mut self) -> Option<&mut dyn std::any::Any> {
+            self.$field.inspect_mut()
+        }
+
+        fn announce(&mut self, now: broker_core::time::Instant, topic: &str, text: String) {
+            self.$field.announce(now, topic, text);
+        }
+
+        fn view(&self) -> Option<&dyn broker_core::view::MonitoringView> {
+            self.$field.view()
+        }
+
+        fn trace(&mut self, filters: Vec<broker_core::view::TraceFilter>) {
+            self.$field.trace(filters);
+        }
+
+        fn take_traced(&mut self) -> broker_core::view::TraceBatch {
+            self.$field.take_traced()
+        }
+
+        fn needs_sync_wakeup(&self) -> bool {
+            self.$field.needs_sync_wakeup()
+        }
+
+        fn request_snapshot(&mut self) {
+            self.$field.request_snapshot();
+        }
+    };
     ($field:ident: $($method:ident),+ $(,)?) => {
         $($crate::forward_broker!(@$method $field);)+
     };

@@ -21,6 +21,7 @@ mod trace;
 pub(crate) use commands::QueuedCommand;
 pub(crate) use context::NodeContext;
 pub(crate) use cpu::SimCpu;
+pub(crate) use cpu_counts::packets;
 pub(crate) use directory_copy::DirectoryCopy;
 pub(crate) use enhanced_auth::AUTH_METHOD;
 pub(crate) use logins::LoginModel;

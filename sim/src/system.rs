@@ -19,7 +19,7 @@ use crate::context::{self, BrokerTimeScheduler, NodeEvent, SimContext, SimEvent}
 use crate::history::{ClientIndex, ClosedBy, EventKind};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Measurements, SecurityCosts};
-use crate::monitor::{RunningNode, StateMonitor};
+use crate::monitor::{LoopDetector, RunningNode, StateMonitor};
 use crate::nemesis::BrokerNemesis;
 use crate::node::{DirectoryCopy, NodeContext, Process};
 use crate::operator::SimOperator;
@@ -57,6 +57,7 @@ pub(crate) struct BrokerSystem<'a> {
     view: ClusterView,
     /// One state monitor for each site (a cluster or standalone node that bridges connect to others).
     monitors: Vec<StateMonitor>,
+    loops: LoopDetector,
     sites: Option<BridgedSites<'a>>,
     bridges: bridges::BridgeDriver,
     archive: archive::ArchiveDriver,
@@ -223,8 +224,16 @@ impl<'a> System for BrokerSystem<'a> {
             (PeerEvent::Message(frame), Some(meter)) => {
                 meter.on_frame(world.context.core_now(), peer, own, frame);
             }
-            (PeerEvent::Message(_), None) => {}
-            _ => self.monitors[site].on_topology_change(),
+            (PeerEvent::Message(frame), None) => {
+                if let Err(violation) = self.loops.on_frame(peer, own, frame) {
+                    world.context.record(EventKind::StateViolation(Box::new(violation)));
+                    world.end_run();
+                }
+            }
+            _ => {
+                self.monitors[site].on_topology_change();
+                self.loops.on_topology_change();
+            }
         }
         let input = match event {
             PeerEvent::Up => Input::PeerUp { peer },
@@ -337,8 +346,9 @@ impl<'a> BrokerSystem<'a> {
             measurements: Measurements::default(),
             view: ClusterView::default(),
             monitors: (0..scenario.sites().map_or(1, |sites| sites.nodes.len()))
-                .map(|_| StateMonitor::default())
+                .map(|_| StateMonitor::new(factory.is_monitored()))
                 .collect(),
+            loops: LoopDetector::default(),
             sites: scenario.sites(),
             bridges: bridges::BridgeDriver::default(),
             archive: archive::ArchiveDriver::new(scenario),

@@ -82,6 +82,12 @@ pub struct Coverage {
     /// The number of runs in which two of the `effects` occurred together. The row has the lesser name.
     #[serde(default)]
     pub pairs: CountTable,
+    /// For each fault or other purpose of a scenario file, the number of runs that missed it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreached: BTreeMap<String, u64>,
+    /// For each known limitation of the architecture, the number of runs in which it excused a violation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limitations: BTreeMap<String, u64>,
 }
 
 impl Coverage {
@@ -119,6 +125,8 @@ impl Coverage {
         add_counts(&mut self.packets, &other.packets);
         add_counts(&mut self.losses, &other.losses);
         add_counts(&mut self.effects, &other.effects);
+        add_counts(&mut self.unreached, &other.unreached);
+        add_counts(&mut self.limitations, &other.limitations);
         add_table(&mut self.faults, &other.faults);
         add_table(&mut self.latencies, &other.latencies);
         add_table(&mut self.cases, &other.cases);
@@ -134,9 +142,10 @@ impl Coverage {
 
     /// Iterates over all counts.
     pub fn counts(&self) -> impl Iterator<Item = u64> {
-        let Coverage { packets, faults, latencies, cases, losses, effects, pairs } = self;
+        let Coverage { packets, faults, latencies, cases, losses, effects, pairs, unreached, limitations } =
+            self;
         let rows = [faults, latencies, cases, pairs].into_iter().flat_map(BTreeMap::values);
-        rows.chain([packets, losses, effects]).flat_map(BTreeMap::values).copied()
+        rows.chain([packets, losses, effects, unreached, limitations]).flat_map(BTreeMap::values).copied()
     }
 
     /// The packet types that never occurred.

@@ -258,12 +258,14 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
     for violated in &mut broken {
         checkers::add_context(model, &mut violated.violation);
     }
-    let mut faults = BTreeMap::new();
+    coverage.limitations.extend(limitations.iter().map(|(name, what)| (format!("{name}: {what}"), 1)));
+    let (mut faults, mut unreached) = (BTreeMap::new(), Vec::from_iter(&scenario.faults));
     for record in &outcome.history.records {
         if let EventKind::FaultStarted { fault } = record.kind
             && let Some(fault) = scenario.faults.iter().find(|known| known.id == fault)
         {
             *faults.entry(fault.kind.name()).or_default() += 1;
+            unreached.retain(|other| other.id != fault.id);
         }
     }
     if scenario.bridge_count() == 0 {
@@ -272,6 +274,19 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
     // Sample absolute latencies only for scenario files: built-in seeds vary them by orders of magnitude.
     if family.is_from_file() {
         chaos_checkers::latency::sample_times(model, &mut coverage);
+    }
+    if family.must_reach_all() {
+        let faults = unreached.into_iter().map(|fault| {
+            format!(
+                "reached the fault {} ({}); let it begin before the end of `duration`",
+                fault.id,
+                fault.kind.keyword()
+            )
+        });
+        let is_idle = outcome.stats.delivered == 0 && coverage.packets.contains_key("sent SUBSCRIBE");
+        let delivery =
+            "delivered a message to a subscriber; check the publishers, the filters and the access rules";
+        coverage.unreached.extend(faults.chain(is_idle.then(|| delivery.to_owned())).map(|it| (it, 1)));
     }
     TrialResult {
         family: family.name,

@@ -37,7 +37,7 @@ impl OutputArgs {
 
     /// Writes the requested report files and prints the summary. Returns the exit status.
     pub(crate) fn report(&self, origin: &RunOrigin, summary: &Summary, last: &str) -> Result<u8, String> {
-        let engine = origin.engine;
+        let (engine, unchecked) = (origin.engine, summary.unchecked().filter(|_| origin.is_complete));
         let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
         store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
         store(self.json.as_deref(), || {
@@ -45,7 +45,7 @@ impl OutputArgs {
                 .map_err(|error| error.to_string())
         })?;
         store(self.junit.as_deref(), || {
-            report::junit(engine, summary, &notes).map_err(|error| error.to_string())
+            report::junit(engine, summary, unchecked.clone(), &notes).map_err(|error| error.to_string())
         })?;
         let covered = if self.coverage { report::coverage(&summary.coverage) } else { String::new() };
         let pairs = if self.pairs { pairs::matrix(&summary.coverage) } else { String::new() };
@@ -56,6 +56,6 @@ impl OutputArgs {
             false => report::full(engine, summary, &origin.bug_option, self.pairs),
         };
         print(&format!("{tables}{covered}{pairs}{notes}{last}\n"))?;
-        Ok(super::status(summary.ending()))
+        unchecked.map_or(Ok(super::status(summary.ending())), Err)
     }
 }

@@ -52,9 +52,15 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
     };
     let early = if interrupt::goes_on() { "" } else { "stopped early: these are the results so far\n" };
     let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
-    let bug_option = args.seeded.option();
-    let origin =
-        RunOrigin { engine, bug_option, notes: Vec::new(), provenance: recorder.finish(interrupted) };
+    let bug_option = args.replay_options();
+    let is_complete = args.shard.is_none() && !interrupted;
+    let origin = RunOrigin {
+        engine,
+        is_complete,
+        bug_option,
+        notes: Vec::new(),
+        provenance: recorder.finish(interrupted),
+    };
     let status = args.output.report(&origin, &summary, &format!("{early}{last}"))?;
     Ok(match (args.batch, interrupted) {
         (false, _) => status,
@@ -114,7 +120,10 @@ fn run_in_simulator(
     recorder: &ProvenanceRecorder,
 ) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
-    let perform = |task: &PlannedRun| violation_trace::run(task.family, task.seed, args.seeded.bug);
+    let perform = |task: &PlannedRun| {
+        let family = if args.strict { task.family.without_excuses() } else { *task.family };
+        violation_trace::run(&family, task.seed, args.seeded.bug)
+    };
     let checked = checked_architecture(args);
     let perform = |task: &PlannedRun| match checked.filter(|_| !task.regression) {
         Some(architecture) => super::check::after(perform(task), architecture),
@@ -148,7 +157,7 @@ fn checked_architecture(args: &RunArgs) -> Option<&'static Architecture> {
 /// The progress display. With `--until-failure` it prints no failures: a thread may find a later seed first,
 /// and the summary reports the earliest one.
 fn progress(args: &RunArgs, engine: Engine, bar: &ProgressBar) -> Progress {
-    Progress::new(bar.clone(), engine, args.seeded.option(), !args.until_failure)
+    Progress::new(bar.clone(), engine, args.replay_options(), !args.until_failure)
 }
 
 /// Executes the runs on another engine, each in a subprocess.
@@ -165,8 +174,8 @@ fn run_in_subprocesses(
         quorate.iter().flat_map(|path| ["--quorate".as_ref(), path.as_os_str()]).collect();
     extra_args.extend(file.iter().map(OsStr::new));
     let perform = |task: &PlannedRun| subprocess::trial(&program, engine, task, &extra_args);
-    if args.pieces.is_some() || args.seeded.bug.is_some() {
-        return Err("--pieces and --seeded-bug work only with the simulator".to_owned());
+    if args.pieces.is_some() || args.seeded.bug.is_some() || args.strict {
+        return Err("--pieces, --seeded-bug and --strict work only with the simulator".to_owned());
     }
     #[cfg(not(madsim))]
     if engine == Engine::Process {

@@ -51,6 +51,11 @@ impl BrokerFactory for SeededBug {
         }
         Ok(self.wrap(CoreFactory.open(options, setup, recovered, now)?, now))
     }
+
+    /// The monitor would report each early acknowledgement, even one that loses nothing.
+    fn is_monitored(&self) -> bool {
+        *self != SeededBug::EarlyAcknowledgement
+    }
 }
 
 impl SeededBug {
@@ -62,13 +67,13 @@ impl SeededBug {
     }
 }
 
-/// A core that does not wait for its disk. It hides its internal state from the simulator, so that
-/// the report shows the loss as clients see it.
+/// A core that does not wait for its disk.
 struct EarlyAckBroker {
     core: Box<dyn Broker>,
     now: Instant,
 }
 
+#[deny(clippy::missing_trait_methods, reason = "a default method would be a second bug")]
 impl Broker for EarlyAckBroker {
     fn handle(&mut self, now: Instant, input: Input) {
         self.now = now;
@@ -90,9 +95,5 @@ impl Broker for EarlyAckBroker {
         }
     }
 
-    sim::forward_broker!(
-        core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, metadata, prove_user,
-        proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
-        set_auth_methods, set_memory, segment_port
-    );
+    sim::forward_broker!(core);
 }

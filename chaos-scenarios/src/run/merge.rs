@@ -74,7 +74,8 @@ pub(crate) fn verify(
     let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
     Ok(RunOrigin {
         engine: engine(manifest)?,
-        bug_option: bug_option.unwrap_or_default(),
+        is_complete: unfinished.is_empty(),
+        bug_option: bug_option.unwrap_or_default() + manifest.option("strict").map_or("", |_| " --strict"),
         provenance: Some(Provenance { manifest: manifest.clone(), parts }),
         notes,
     })

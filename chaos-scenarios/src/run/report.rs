@@ -22,7 +22,9 @@ use std::io;
 pub(crate) struct RunOrigin {
     /// The engine of the runs.
     pub engine: Engine,
-    /// The `--seeded-bug` option for replay commands, with a leading space. Empty without a seeded bug.
+    /// Whether the summary has all runs of the campaign.
+    pub is_complete: bool,
+    /// The options `--seeded-bug` and `--strict` for replay commands, each with a leading space.
     pub bug_option: String,
     /// The build, the parameters and the parts. `None` if no file needs them.
     pub provenance: Option<Provenance>,
@@ -31,13 +33,19 @@ pub(crate) struct RunOrigin {
 }
 
 /// The results for CI systems. Each scenario is a test case, with a failure for each seed that failed.
-pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
+pub(crate) fn junit(
+    engine: Engine,
+    summary: &Summary,
+    unchecked: Option<String>,
+    notes: &str,
+) -> io::Result<String> {
     let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
-    let too_slow = summary.latency_violation();
-    let failed = (summary.failures.len() + usize::from(too_slow.is_some())).to_string();
+    let too_slow = summary.latency_violation().map(|message| ("latency", message));
+    let overall = too_slow.or(unchecked.map(|message| ("purpose", message)));
+    let failed = (summary.failures.len() + usize::from(overall.is_some())).to_string();
     let suite = writer.create_element("testsuite").with_attributes([
         ("name", "chaos"),
-        ("tests", &*(summary.families.len() + usize::from(too_slow.is_some())).to_string()),
+        ("tests", &*(summary.families.len() + usize::from(overall.is_some())).to_string()),
         ("failures", &*failed),
     ]);
     suite.write_inner_content(|writer| {
@@ -61,8 +69,8 @@ pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Resul
                 Ok(())
             })?;
         }
-        if let Some(message) = &too_slow {
-            let case = [("classname", engine.name()), ("name", "latency")];
+        if let Some((name, message)) = &overall {
+            let case = [("classname", engine.name()), ("name", *name)];
             writer.create_element("testcase").with_attributes(case).write_inner_content(|writer| {
                 writer
                     .create_element("failure")
@@ -153,7 +161,7 @@ pub(crate) fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String
         summary.messages,
         summary.regressions
     );
-    let notes = losses::describe(&summary.coverage) + notes;
+    let notes = exemptions(&summary.coverage) + notes;
     if !notes.is_empty() {
         // An indented code block shows file names and commands literally.
         let _ = writeln!(text, "{}", notes.lines().map(|line| format!("    {line}\n")).collect::<String>());
@@ -228,7 +236,21 @@ pub(crate) fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> Stri
     );
     let too_slow = summary.latency_violation().map(|text| format!("too slow: {text}"));
     text.extend(latency::times(&summary.coverage).into_iter().chain(too_slow).map(|line| line + "\n"));
-    text + &losses::describe(&summary.coverage) + &failures(engine, summary, bug_option)
+    text + &exemptions(&summary.coverage) + &failures(engine, summary, bug_option)
+}
+
+/// Counts the cases, violations and losses that a passing verdict does not cover.
+fn exemptions(coverage: &Coverage) -> String {
+    let cases = CaseCounts::all(coverage).into_iter().filter(|cases| !cases.are_skipped_runs());
+    let (judged, exempt) = cases.fold((0, 0), |sum, cases| (sum.0 + cases.judged(), sum.1 + cases.exempt()));
+    let mut text = format!("cases: {judged} judged, {exempt} exempt; --coverage lists them\n");
+    if !coverage.limitations.is_empty() {
+        text += "runs that violate an invariant under a known limitation, which --strict reports:\n";
+        text.extend(
+            coverage.limitations.iter().map(|(limitation, runs)| format!("{runs:>8}  {limitation}\n")),
+        );
+    }
+    text + &losses::describe(coverage)
 }
 
 fn checked(summary: &Summary) -> String {
@@ -264,7 +286,7 @@ pub(crate) fn full(engine: Engine, summary: &Summary, bug_option: &str, lists_al
         }
         let _ = writeln!(text, "\n{}", checked(summary));
     }
-    text += &losses::describe(&summary.coverage);
+    text += &exemptions(&summary.coverage);
     text += &pairs::describe(&summary.coverage, lists_all_pairs);
     text += &latencies(summary, "");
     text.extend(latency::times(&summary.coverage).into_iter().map(|line| line + "\n"));

@@ -46,4 +46,6 @@ pub enum StateInvariant {
     NoLeak,
     /// A shard logs no request before it has reached the oldest feature level that serves clients.
     LevelBeforeRequests,
+    /// Federated nodes forward no message in a loop.
+    NoForwardingLoop,
 }

@@ -7,6 +7,7 @@
 //! `crash_points` tries power losses within the WAL's operations. `elections` and `membership` check
 //! votes, promotions and the metadata. `gateways` compares the subscriptions of a gateway with the shards.
 //! `links` compares a gateway with the leaders. `appends` explains a violation from the WAL records.
+//! `forwarding` looks for loops between federated nodes.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
@@ -16,6 +17,7 @@ mod cluster;
 mod crash_points;
 mod difference;
 mod elections;
+mod forwarding;
 mod gateways;
 mod group;
 mod image;
@@ -34,6 +36,7 @@ mod standalone;
 mod tests;
 
 pub(crate) use crash_points::MonitoredDisk;
+pub(crate) use forwarding::LoopDetector;
 
 use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::{EventKind, StateInvariant, StateViolation};
@@ -93,6 +96,10 @@ pub(crate) struct StateMonitor {
 }
 
 impl StateMonitor {
+    pub(crate) fn new(is_enabled: bool) -> Self {
+        StateMonitor { is_disabled: !is_enabled, ..StateMonitor::default() }
+    }
+
     /// Turns all checks off.
     pub(crate) fn disable(&mut self) {
         self.is_disabled = true;

@@ -6,17 +6,23 @@ use broker_core::internal::replication::local;
 use broker_core::membership::META;
 use broker_core::wal::WalRecord;
 
+/// The body of each MQTT packet that begins in `bytes`, which starts at a packet boundary. The last may be
+/// incomplete.
+pub(crate) fn packets(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (_, rest) = std::mem::take(&mut bytes).split_first()?;
+        let Some(last) = rest.iter().take(4).position(|byte| byte & 0x80 == 0) else { return Some(bytes) };
+        let (digits, rest) = rest.split_at(last + 1);
+        let length = digits.iter().rev().fold(0, |length, byte| length << 7 | usize::from(byte & 0x7f));
+        let body;
+        (body, bytes) = rest.split_at(length.min(rest.len()));
+        Some(body)
+    })
+}
+
 /// The number of MQTT packets that begin in `bytes`, which starts at a packet boundary.
-pub(super) fn packet_count(mut bytes: &[u8]) -> f64 {
-    let mut count = 0.0;
-    while let Some((_, rest)) = bytes.split_first() {
-        count += 1.0;
-        let Some(last) = rest.iter().take(4).position(|byte| byte & 0x80 == 0) else { break };
-        let length =
-            rest[..=last].iter().rev().fold(0, |length, byte| length << 7 | usize::from(byte & 0x7f));
-        bytes = rest.get(last + 1 + length..).unwrap_or_default();
-    }
-    count
+pub(super) fn packet_count(bytes: &[u8]) -> f64 {
+    packets(bytes).count() as f64
 }
 
 /// The number of MQTT packets in a frame. Only the frames of federated nodes have any.

@@ -246,6 +246,7 @@ pub const ALL: &[Checker] = &[
     archive::ARCHIVE_RECOVERS,
     alerts::ALERT_STATE_SHOWN,
     alerts::ALERTS_HAVE_CAUSES,
+    state::NO_FORWARDING_LOOP,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

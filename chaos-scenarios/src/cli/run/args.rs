@@ -26,6 +26,9 @@ pub(crate) struct RunArgs {
     pub(crate) runner: EngineArgs,
     #[command(flatten, next_help_heading = "Scenarios")]
     pub(super) seeded: SeededBugArg,
+    /// Check all invariants, even those that the architecture does not guarantee
+    #[arg(long, help_heading = "Scenarios")]
+    pub(super) strict: bool,
 
     /// The number of seeds
     #[arg(long, value_name = "N", default_value = "2000", help_heading = "Size")]
@@ -62,4 +65,11 @@ pub(crate) struct RunArgs {
     /// interrupted
     #[arg(long, requires = "json", help_heading = "Results")]
     pub(super) batch: bool,
+}
+
+impl RunArgs {
+    /// The options that a replay of a failed run needs, each with a leading space.
+    pub(super) fn replay_options(&self) -> String {
+        self.seeded.option() + if self.strict { " --strict" } else { "" }
+    }
 }

@@ -13,7 +13,7 @@ use chaos_checkers::model::Model;
 use chaos_checkers::{checkers, losses};
 use quorate_common::noun::counted;
 use sim::RunOutcome;
-use sim::history::EventKind;
+use sim::history::{BackupEvent, EventKind, Record};
 use sim::scenario::{Architecture, FaultKind, Scenario, Trigger};
 use std::fmt::Write as _;
 
@@ -182,9 +182,16 @@ impl FailureReport<'_> {
     }
 }
 
-/// All records of a run, one per line.
+/// All records of a run, one per line. Those of a restored cluster are indented.
 pub fn history(outcome: &RunOutcome) -> String {
-    outcome.history.records.iter().map(|record| format!("{record}\n")).collect()
+    let lines = |record: &Record| {
+        let restored = match &record.kind {
+            EventKind::Backup(BackupEvent::Restored(target)) => &target.history.records[..],
+            _ => &[],
+        };
+        restored.iter().fold(format!("{record}\n"), |text, record| text + &format!("    {record}\n"))
+    };
+    outcome.history.records.iter().map(lines).collect()
 }
 
 fn topology(scenario: &Scenario) -> String {

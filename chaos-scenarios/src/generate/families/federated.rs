@@ -147,7 +147,7 @@ mod tests {
         let times = |bug| received("flooding/one-message", bug).into_values().map(|topics| topics.len());
         assert_eq!(times(SeededBug::None).collect::<Vec<_>>(), [1, 1, 1]);
         let storm: Vec<usize> = times(SeededBug::PassedOn).collect();
-        assert!(storm.len() == 3 && storm.iter().all(|times| *times > 50), "{storm:?}");
+        assert!(storm.len() == 3 && storm.iter().all(|times| *times > 10), "{storm:?}");
     }
 
     #[test]

@@ -62,6 +62,9 @@ pub struct ScenarioFamily {
 pub(crate) trait ScenarioTemplate: Debug + Sync + RefUnwindSafe {
     /// The scenario for `seed`.
     fn scenario(&self, seed: u64) -> Scenario;
+
+    /// Whether the template records a single run, as those of `chaos shrink` do.
+    fn records_run(&self) -> bool;
 }
 
 /// Creates the scenarios of a family.
@@ -174,6 +177,12 @@ impl ScenarioFamily {
     /// Whether the family's scenarios come from a file.
     pub(crate) fn is_from_file(&self) -> bool {
         matches!(self.make, ScenarioSource::Template(_))
+    }
+
+    /// Whether some seed must reach each fault, and deliver a message. A recorded run may do neither once its bug
+    /// is fixed.
+    pub(crate) fn must_reach_all(&self) -> bool {
+        matches!(self.make, ScenarioSource::Template(template) if !template.records_run())
     }
 
     /// The same family, with the public reports of the failure that it looks for.

@@ -26,18 +26,20 @@ pub(super) struct ScenarioDocument {
     pub(super) seeded_bug: SeededBug,
     /// The time ranges of each `[[fault]]`, from which a seed draws its times. Empty if all times are fixed.
     timings: Vec<FaultTiming>,
+    has_seed: bool,
 }
 
 impl ScenarioDocument {
     pub(super) fn new(scenario: Scenario, seeded_bug: SeededBug) -> Self {
-        ScenarioDocument { scenario, seeded_bug, timings: Vec::new() }
+        ScenarioDocument { scenario, seeded_bug, timings: Vec::new(), has_seed: true }
     }
 
     /// Reads or writes the whole file.
     pub(super) fn visit(&mut self, fields: &mut TableVisitor<'_>) {
         let scenario = &mut self.scenario;
         fields.visit("name", &mut scenario.name, true, &TextCodec::Name);
-        fields.optional("seed", &mut scenario.seed, 0, &COUNT);
+        fields.visit("seed", &mut scenario.seed, true, &COUNT);
+        self.has_seed = !fields.is_reading() || fields.contains("seed");
         let bugs = SeededBug::ALL.map(|bug| (bug.name(), bug));
         // Older files use the key `seeded_bug`.
         let key = if fields.contains("mistake") { "mistake" } else { "seeded_bug" };
@@ -67,6 +69,10 @@ impl ScenarioDocument {
 }
 
 impl ScenarioTemplate for ScenarioDocument {
+    fn records_run(&self) -> bool {
+        self.has_seed
+    }
+
     fn scenario(&self, seed: u64) -> Scenario {
         let mut scenario = Scenario { seed, ..self.scenario.clone() };
         let mut rng = Rng::from_seed(seed).fork("fault times");

@@ -104,6 +104,13 @@ impl Summary {
         minimums.filter(|(name, minimum)| self.coverage_points[name] < *minimum).collect_btree()
     }
 
+    /// Explains why a passing campaign of a scenario file has not checked the file's purpose, if so.
+    pub(crate) fn unchecked(&self) -> Option<String> {
+        let (purpose, _) = self.coverage.unreached.iter().find(|(_, runs)| **runs == self.seeds)?;
+        Some(format!("the runs did not check this file: no seed {purpose}"))
+            .filter(|_| self.failures.is_empty())
+    }
+
     /// The line that ends a campaign.
     pub fn line(&self) -> String {
         format!(

@@ -155,9 +155,20 @@ pub(super) const NO_LEAK: Checker = Checker {
     check: |model| finding(model, StateInvariant::NoLeak),
 };
 
+/// Exemptions:
+/// - A message that crosses no link ten times between two changes of a node or link.
+pub(super) const NO_FORWARDING_LOOP: Checker = Checker {
+    number: 107,
+    name: "NoForwardingLoop",
+    statement: "federated nodes forward no message in a loop",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::NoForwardingLoop),
+};
+
 /// Whether the checker with this number reports a corrupted internal state.
 pub fn is_safety(number: u8) -> bool {
     (REPLICAS_AGREE.number..=MEMBERSHIP_AGREES.number).contains(&number)
+        || number == NO_FORWARDING_LOOP.number
 }
 
 /// Whether the checker with this number reports stuck internal work.
