@@ -1,8 +1,8 @@
 //! The [`Architecture`] implementation of a federated node: a standalone broker plus links to its
 //! peers.
 
+use super::FederatedNode;
 use super::peer_link::LinkStage;
-use super::{FederatedNode, is_internal};
 use crate::api::{Availability, DiskSpace, ForwardPolicy, Output};
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
@@ -51,18 +51,8 @@ impl Architecture for FederatedNode {
     }
 
     fn on_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
-        let Some(intent) = self.apply_partition_policy(intent, gateway) else { return };
-        match intent {
-            ClientIntent::Attach { receipt, claim, attach }
-                if self.migrates_sessions() && !is_internal(receipt.conn()) =>
-            {
-                self.on_connect(receipt, claim, attach, gateway);
-            }
-            intent => {
-                if let Some(intent) = self.hold_if_paused(intent, gateway) {
-                    self.accept_intent(intent, gateway);
-                }
-            }
+        if let Some(intent) = self.hold_if_paused(intent, gateway) {
+            self.accept_intent(intent, gateway);
         }
     }
 

@@ -1,8 +1,7 @@
 //! The wire format between federated nodes: a version byte, a postcard-encoded [`Frame`], and for
 //! [`Frame::Packets`] the MQTT bytes that follow.
 
-use super::migration_pause::MigrationId;
-use super::migration_state::{MigrationRequest, MigrationResponse, SessionChunk};
+use super::migration_state::{MigrationId, MigrationRequest, MigrationResponse, SessionChunk};
 use super::tree::{LinkCosts, LinkStateAdvertisement};
 use crate::api::Output;
 use crate::architecture::traffic::TrafficClass;

@@ -91,7 +91,7 @@ impl FederatedNode {
         for key in migrations.inbound.keys().into_iter().filter(|(node, _)| *node == peer) {
             migrations.inbound.remove(key);
         }
-        migrations.pauses.on_peer_down(peer);
+        self.pauses.on_peer_down(peer);
         migrations.awaiting_routes.remove(&peer);
         migrations.uncommitted_routes.retain(|routes| routes.requester != peer);
         migrations.notices.retain(|_, notice| notice.holder != peer);

@@ -4,9 +4,8 @@
 use super::FederatedNode;
 use super::frame::{Frame, send_frame};
 use super::inject_packet;
-use super::migration_pause::MigrationId;
 use super::migration_state::{
-    MigrationRequest, MigrationResponse, OutboundMigration, OutboundStage, SessionChunk,
+    MigrationId, MigrationRequest, MigrationResponse, OutboundMigration, OutboundStage, SessionChunk,
 };
 
 use crate::base::ids::{ConnId, NodeId, QueuePos};
@@ -35,7 +34,7 @@ impl FederatedNode {
         let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
         let is_sending =
             self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.is_sending());
-        let is_switching = self.migrations.pauses.is_for_client(&request.client_id);
+        let is_switching = self.pauses.is_for_client(&request.client_id);
         if is_attaching || is_sending || is_switching || self.is_migrating_in(&request.client_id) {
             // The session is being connected or transferred right now, so retry the request later.
             return self.migrations.deferred_requests.push((peer, request));
@@ -175,8 +174,7 @@ impl FederatedNode {
                     send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                     over.push((peer, number));
                 }
-                OutboundStage::Closing { .. } | OutboundStage::Sending
-                    if self.migrations.pauses.is_unconfirmed(id) => {}
+                OutboundStage::Closing { .. } | OutboundStage::Sending if self.pauses.is_unconfirmed(id) => {}
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
                     let Some((mut moved, is_transferred)) =
                         self.local.next_migration_chunk(session, true, outbound.chunk_bytes, |_, _| false)

@@ -13,6 +13,7 @@
 //! messages, which a shard publishes by itself.
 
 use super::frame::{Frame, send_frame};
+use super::migration_state::MigrationId;
 use super::{FederatedNode, is_internal};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, Lsn, NodeId, QueuePos};
@@ -22,20 +23,10 @@ use crate::gateway::inbound::order::ordered_conn;
 use crate::gateway::{ClientIntent, Gateway};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The longest time for which a migration waits for other nodes, and for which a publish is held.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Identifies a migration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct MigrationId {
-    pub(super) holder: NodeId,
-    pub(super) requester: NodeId,
-    /// The number of the requester's request.
-    pub(super) number: u64,
-}
 
 /// The pauses that are in effect on this node, and the requests that wait for them.
 #[derive(Debug, Default)]
@@ -117,12 +108,12 @@ impl FederatedNode {
         gateway: &mut Gateway,
     ) {
         let (until, stage) = (gateway.now() + PAUSE_TIMEOUT, PauseStage::Applying(self.local.proposed()));
-        self.migrations.pauses.active.insert(id, Pause { client_id, filters, until, stage, unconfirmed });
+        self.pauses.active.insert(id, Pause { client_id, filters, until, stage, unconfirmed });
         self.schedule_maintenance(until, gateway);
     }
 
     pub(super) fn on_paused(&mut self, from: NodeId, id: MigrationId) {
-        let Some(pause) = self.migrations.pauses.active.get_mut(&id) else { return };
+        let Some(pause) = self.pauses.active.get_mut(&id) else { return };
         pause.unconfirmed.remove(&from);
         // A message that this node has acknowledged may not be in the session's queue yet.
         if let Some(outbound) = self.migrations.outbound.update((id.requester, id.number)) {
@@ -137,7 +128,7 @@ impl FederatedNode {
         intent: ClientIntent,
         gateway: &mut Gateway,
     ) -> Option<ClientIntent> {
-        let pauses = &mut self.migrations.pauses;
+        let pauses = &mut self.pauses;
         let is_held = |conn: &ConnId| pauses.held.contains_key(conn) || pauses.applies_to(&intent);
         let Some(conn) = ordered_conn(&intent).filter(is_held) else { return Some(intent) };
         let until = gateway.now() + PAUSE_TIMEOUT;
@@ -150,27 +141,27 @@ impl FederatedNode {
     /// Confirms and ends the pauses that are due, and releases the requests that no longer wait.
     pub(super) fn advance_pauses(&mut self, gateway: &mut Gateway) {
         let now = gateway.now();
-        for id in Vec::from_iter(self.migrations.pauses.active.keys().copied()) {
-            let Pause { until, ref client_id, .. } = self.migrations.pauses.active[&id];
+        for id in Vec::from_iter(self.pauses.active.keys().copied()) {
+            let Pause { until, ref client_id, .. } = self.pauses.active[&id];
             if id.holder == self.own && self.has_ended(id, client_id) {
                 self.pausing_peers().for_each(|peer| send_frame(peer, &Frame::Resume(id), gateway));
-                self.migrations.pauses.on_resume(id);
+                self.pauses.on_resume(id);
             } else if until <= now {
-                self.migrations.pauses.on_resume(id);
+                self.pauses.on_resume(id);
             } else {
                 self.confirm_pause(id, gateway);
                 self.schedule_maintenance(until, gateway);
             }
         }
-        for (conn, (until, mut intents)) in std::mem::take(&mut self.migrations.pauses.held) {
+        for (conn, (until, mut intents)) in std::mem::take(&mut self.pauses.held) {
             while let Some(intent) =
-                intents.pop_front_if(|intent| until <= now || !self.migrations.pauses.applies_to(intent))
+                intents.pop_front_if(|intent| until <= now || !self.pauses.applies_to(intent))
             {
                 self.accept_intent(intent, gateway);
                 gateway.remove_uncommitted(conn);
             }
             if !intents.is_empty() {
-                self.migrations.pauses.held.insert(conn, (until, intents));
+                self.pauses.held.insert(conn, (until, intents));
                 self.schedule_maintenance(until, gateway);
             }
         }
@@ -186,7 +177,7 @@ impl FederatedNode {
 
     /// Sends `Paused` once the session's nodes have acknowledged this node's earlier messages.
     fn confirm_pause(&mut self, id: MigrationId, gateway: &mut Gateway) {
-        let Some(mut pause) = self.migrations.pauses.active.remove(&id) else { return };
+        let Some(mut pause) = self.pauses.active.remove(&id) else { return };
         if matches!(pause.stage, PauseStage::Applying(lsn) if self.local.has_applied(lsn)) {
             let end = |node| (node, self.local.queue_end(&self.name_of(node)));
             pause.stage = PauseStage::Forwarding([id.holder, id.requester].map(end).into());
@@ -199,7 +190,7 @@ impl FederatedNode {
         if is_due {
             pause.stage = PauseStage::Confirmed;
         }
-        self.migrations.pauses.active.insert(id, pause);
+        self.pauses.active.insert(id, pause);
         match is_due {
             true if id.holder == self.own => self.on_paused(self.own, id),
             true => send_frame(id.holder, &Frame::Paused(id), gateway),

@@ -1,6 +1,5 @@
 //! The state of session migrations. The protocol is described in [`migration`](super::migration).
 
-use super::migration_pause::PublishPauses;
 use super::migration_table::MigrationTable;
 use crate::base::ids::{ConnId, Lsn, NodeId, QueuePos};
 use crate::base::time::{Instant, WallTime};
@@ -92,7 +91,15 @@ pub(super) struct SessionMigrations {
     pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
     /// The `Settled` frames for requesting nodes, which wait until the routes are committed. In log order.
     pub(super) uncommitted_routes: VecDeque<RouteConfirmation>,
-    pub(super) pauses: PublishPauses,
+}
+
+/// Identifies a migration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct MigrationId {
+    pub(super) holder: NodeId,
+    pub(super) requester: NodeId,
+    /// The number of the requester's request.
+    pub(super) number: u64,
 }
 
 /// A CONNECT that waits for peers to respond to its migration request.

@@ -57,6 +57,7 @@ use frame::{
 };
 use local_groups::LocalGroups;
 use local_subscriptions::{FilterChanges, LocalSubscriptions};
+use migration_pause::PublishPauses;
 use migration_state::SessionMigrations;
 use peer_link::{LinkStage, PeerLink};
 use router_driver::RouterDriver;
@@ -110,6 +111,7 @@ pub struct FederatedNode {
     /// The router, if the policy is an extension that has one.
     router: Option<RouterDriver>,
     migrations: SessionMigrations,
+    pauses: PublishPauses,
     /// When link maintenance is next due.
     maintenance_at: Option<Instant>,
 }
@@ -150,6 +152,7 @@ impl FederatedNode {
             spanning_tree: is_tree.then(|| TreeForwarding::new(own, boot_epoch)),
             router: None,
             migrations: SessionMigrations::default(),
+            pauses: PublishPauses::default(),
             maintenance_at: None,
         };
         federated.remove_former_members(gateway);
@@ -359,7 +362,7 @@ impl FederatedNode {
                 self.on_pause(id, client_id, filters, BTreeSet::new(), gateway);
             }
             Frame::Paused(id) => self.on_paused(peer, id),
-            Frame::Resume(id) => self.migrations.pauses.on_resume(id),
+            Frame::Resume(id) => self.pauses.on_resume(id),
             Frame::Filters { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
@@ -376,13 +379,24 @@ impl FederatedNode {
         }
     }
 
-    /// Passes a client's request on to the local broker.
-    fn accept_intent(&mut self, mut intent: ClientIntent, gateway: &mut Gateway) {
-        if let (ClientIntent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router) {
-            router.route(message, gateway.now());
+    /// Refuses or serves a client's request that no pause holds. An earlier refusal could overtake a held publish.
+    fn accept_intent(&mut self, intent: ClientIntent, gateway: &mut Gateway) {
+        let Some(intent) = self.apply_partition_policy(intent, gateway) else { return };
+        match intent {
+            ClientIntent::Attach { receipt, claim, attach }
+                if self.migrates_sessions() && !is_internal(receipt.conn()) =>
+            {
+                self.on_connect(receipt, claim, attach, gateway);
+            }
+            mut intent => {
+                if let (ClientIntent::Publish { message, .. }, Some(router)) = (&mut intent, &mut self.router)
+                {
+                    router.route(message, gateway.now());
+                }
+                self.note_subscriptions(&intent);
+                self.local.on_intent(intent, gateway);
+            }
         }
-        self.note_subscriptions(&intent);
-        self.local.on_intent(intent, gateway);
     }
 
     /// Passes the MQTT bytes received from peers to the gateway, unless reading is paused.

@@ -92,7 +92,8 @@ fn defaults_are_not_written() {
     let scenario = parse(EXAMPLES[0]).unwrap().scenario(0);
     let text = to_toml(&scenario, SeededBug::None).unwrap();
     let keys: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once(" = ")?.0)).collect();
-    let expected = "name nodes name publish qos every name qos subscribe kind node at for";
+    // The seed marks the file as a recorded run, even if it is 0.
+    let expected = "name seed nodes name publish qos every name qos subscribe kind node at for";
     assert_eq!(keys.join(" "), expected, "{text}");
 }
 
