@@ -112,10 +112,10 @@ fn may_have_aged_in_transit(model: &Model<'_>, violation: &Violation) -> bool {
 
 impl Occasion {
     fn is_met(self, model: &Model<'_>, violation: &Violation) -> bool {
-        if self == Occasion::Partition {
-            return may_have_split(model, violation.at);
-        }
         let records = || violation.causes.iter().map(|index| model.record(*index));
+        if self == Occasion::Partition {
+            return may_have_split(model, records().map(|record| record.at).fold(violation.at, Instant::max));
+        }
         if self == Occasion::BelowQos2 {
             let message = violation.message.and_then(|tag| model.published.get(&tag));
             return message.is_some_and(|message| message.will_of.is_some())

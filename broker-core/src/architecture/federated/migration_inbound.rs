@@ -14,7 +14,7 @@ use crate::base::time::Duration;
 use crate::codec::ReasonCode;
 use crate::gateway::{ClientIntent, Gateway};
 use crate::replication::Receipt;
-use crate::shard::{AttachOp, OwnerClaim};
+use crate::shard::{AttachOp, OwnerClaim, TakeoverDeliveryState};
 use bytestring::ByteString;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -32,12 +32,18 @@ impl FederatedNode {
         &mut self,
         receipt: Receipt,
         claim: OwnerClaim,
-        attach: Box<AttachOp>,
+        mut attach: Box<AttachOp>,
         gateway: &mut Gateway,
     ) {
         let (client_id, clean) = (attach.client_id.clone(), attach.clean_start);
         self.migrations.last += 1;
         let number = self.migrations.last;
+        // The CONNECT that this one replaces is never proposed, and only it knows the old connection's progress.
+        if attach.old == TakeoverDeliveryState::Silent
+            && let Some((_, replaced)) = self.migrations.pending_connects.of_client(&client_id).last()
+        {
+            attach.old = replaced.attach.old.clone();
+        }
         if clean {
             self.decline(&client_id, |_| true, gateway);
         }

@@ -58,7 +58,11 @@ impl FederatedNode {
             let request = MigrationRequest { number, client_id, claim, clean, late };
             return self.migrations.deferred_requests.push((peer, request));
         }
-        let was_last = !late && self.migrations.outbound.of_client(&client_id).next().is_none();
+        // This migration replaces one that has sent nothing yet, so the session is still whole.
+        let is_replaced =
+            |one: &OutboundMigration| one.was_last && matches!(one.stage, OutboundStage::Closing { .. });
+        let was_last =
+            !late && self.migrations.outbound.of_client(&client_id).all(|(_, one)| is_replaced(one));
         self.migrations.remote_sessions.remove(&(peer, client_id.clone()));
         self.decline(&client_id, |node| node == peer, gateway);
         let session =
