@@ -269,6 +269,10 @@ impl ShardClient {
             return;
         }
         gateway.event(Event::LeaderKnown { shard, leader: node, term: term.0 });
+        // The former leader may have reported a first request that it had only proposed, and that is now lost.
+        if self.stream(shard).requests.answered() == 1 {
+            self.stream(shard).applied = 0;
+        }
         self.renew_if_overdue(shard, gateway.now(), out);
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
