@@ -90,6 +90,11 @@ impl LocalReplicas {
         }
     }
 
+    /// Lets the leaders that found the disk full resume their refused requests, without waiting for another.
+    pub(super) fn on_disk_space(&mut self) {
+        self.all.values_mut().for_each(ShardReplica::on_disk_space);
+    }
+
     /// Advances the timers of all replicas. Returns whether all are idle enough to skip the next
     /// tick.
     pub(super) fn on_tick(

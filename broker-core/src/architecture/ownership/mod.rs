@@ -164,6 +164,9 @@ impl OwnershipNode {
     ) -> bool {
         self.discard_stale_appends();
         self.extend_snapshot_deadlines(now);
+        if !self.disk_quota.is_short() {
+            self.replicas.on_disk_space();
+        }
         // Leaders raise their shards only to the cluster's feature level: other members may be older builds.
         let level = self.metadata.level();
         let watchers = self.peers.up().iter().filter(|_| elapsed.beats);

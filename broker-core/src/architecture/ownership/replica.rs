@@ -533,6 +533,10 @@ impl ShardReplica {
         self.leader.as_ref().is_some_and(ShardLeader::has_work) || self.group.pending_transfer().is_some()
     }
 
+    pub(super) fn on_disk_space(&mut self) {
+        self.group.get_mut_untracked().set_full(false);
+    }
+
     /// Handles a coalesced heartbeat from `leader`.
     pub(super) fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
         self.group.get_mut_untracked().on_coalesced_heartbeat(leader);
