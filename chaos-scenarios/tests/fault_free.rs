@@ -79,6 +79,10 @@ fn twin_runs_have_the_same_outcomes() {
     }
     // A session reconnects while a leader that no longer accepts its `Bind` drains its QoS 0 messages.
     assert_check_holds("twins/ownership", 3_600_078..3_600_079);
+    // A node stops while it takes over a shard.
+    assert_check_holds("twins/ownership", 3_800_596..3_800_597);
+    // A departing leader chooses its successor just after a voter has stopped.
+    assert_check_holds("twins/ownership", 3_800_696..3_800_697);
 }
 
 #[test]

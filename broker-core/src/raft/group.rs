@@ -504,6 +504,11 @@ impl RaftGroup {
         self.raw.raft.state == StateRole::Leader
     }
 
+    /// Whether this replica is a candidate that has passed or skipped the pre-vote, and so may lead soon.
+    pub(crate) fn is_requesting_votes(&self) -> bool {
+        self.raw.raft.state == StateRole::Candidate
+    }
+
     /// Whether this replica has joined the group but not yet received its first snapshot.
     pub(super) fn is_joining(&self) -> bool {
         self.raw.raft.raft_log.committed == 0

@@ -161,8 +161,8 @@ impl RaftGroup {
     }
 
     /// Like [`RaftGroup::reconfigure_towards`], but postpones a step that relies on a `stalled`
-    /// member, which drops appends for lack of disk space. Such a member answers heartbeats and may
-    /// trail by only a few entries, but a quorum that needs it could not commit.
+    /// member, which has no link, or drops appends for lack of disk space. Such a member may look
+    /// caught up, but could neither take over nor help a quorum to commit.
     pub(crate) fn reconfigure_despite(&mut self, wanted: &[NodeId], epoch: u64, stalled: &[NodeId]) -> bool {
         if self.is_at(wanted, epoch) {
             return true;

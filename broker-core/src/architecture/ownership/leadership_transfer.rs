@@ -230,13 +230,15 @@ impl OwnershipNode {
             self.transfers.disk_fault = Some(disk_fault);
         }
         let Some(mut stop) = self.transfers.stop.take() else { return };
-        if !stop.over {
-            let mut open = false;
+        // A transfer that began before the stop can still make this node a leader, so every turn checks again.
+        let mut open = false;
+        if now.saturating_since(stop.since) < STOP_TIMEOUT {
             for group in self.replicas.groups() {
+                open |= self.replicas.group(group).is_some_and(RaftGroup::is_requesting_votes);
                 open |= self.shed_group_leadership(group, &mut stop);
             }
-            stop.over = !open || now.saturating_since(stop.since) >= STOP_TIMEOUT;
         }
+        stop.over = !open;
         self.transfers.stop = Some(stop);
     }
 

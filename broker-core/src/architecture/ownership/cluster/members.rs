@@ -142,7 +142,10 @@ impl OwnershipNode {
             };
             let is_reached = replica.group().is_at(&wanted.replicas, wanted.epoch)
                 || self.replicas.get_mut(shard).is_some_and(|replica| {
-                    let stalled = self.disks.stalled_peers(shard);
+                    // Raft counts a member as active for a second after its link is lost.
+                    let mut stalled = self.disks.stalled_peers(shard);
+                    let members = self.metadata.members().keys();
+                    stalled.extend(members.filter(|node| !self.peers.linked().contains(node)));
                     replica.group_mut().reconfigure_despite(&wanted.replicas, wanted.epoch, &stalled)
                 });
             if is_reached && !wanted.settled {

@@ -103,7 +103,7 @@ impl<'s> RunOutcomes<'s> {
         self.defects.iter().map(|defect| format!("with {}: {}", self.run, defect.trim()))
     }
 
-    /// Describes each outcome that is missing, extra, early or late in this run, in chronological order.
+    /// Describes each outcome that is missing, extra, early or late in this run, with its time, in that order.
     ///
     /// An outcome may take `slowdown_max` times as long as in `reference`, counted from the start of its round. An
     /// outcome of a pause in `outages` may come at any later time in that pause.
@@ -112,7 +112,7 @@ impl<'s> RunOutcomes<'s> {
         reference: &Self,
         slowdown_max: u32,
         outages: &[PauseBetweenRounds],
-    ) -> Vec<String> {
+    ) -> Vec<(Instant, String)> {
         let descriptions = BTreeSet::from_iter(self.times.keys().chain(reference.times.keys()));
         let mut differences = Vec::new();
         for description in descriptions {
@@ -133,10 +133,10 @@ impl<'s> RunOutcomes<'s> {
                 describe_time(actual),
                 self.run
             );
-            differences.push((expected.into_iter().chain(actual).min(), text));
+            differences.extend(expected.into_iter().chain(actual).min().map(|at| (at, text)));
         }
         differences.sort();
-        differences.into_iter().map(|(_, text)| text).collect()
+        differences
     }
 
     /// The latest time for an outcome that the reference run has at `expected`.
