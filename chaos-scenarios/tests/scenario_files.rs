@@ -192,6 +192,17 @@ fn a_campaign_fails_if_it_misses_the_fault_or_the_subscribers_of_its_file() {
 }
 
 #[test]
+fn a_crash_counts_as_reached_only_if_its_disk_call_is_made() {
+    let sandbox = Sandbox::new();
+    for (disk_op, status, expected) in [(1, 0, "0 violations"), (1_000, 2, "did not make that disk call")] {
+        let fault =
+            format!("{{ kind = \"crash-at-disk-op\", at = \"2s\", for = \"1s\", disk_op = {disk_op} }}");
+        sandbox.write("a.toml", &logger_file("lab/#", &fault));
+        sandbox.expect("chaos run a.toml --seeds 2", status, &[expected]);
+    }
+}
+
+#[test]
 fn an_early_acknowledgement_harms_no_run_without_a_crash() {
     let sandbox = Sandbox::new();
     sandbox.write(

@@ -8,8 +8,8 @@ use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
 use chaos_checkers::{coverage_points, losses};
 use serde::{Deserialize, Serialize};
-use sim::history::EventKind;
-use sim::scenario::Scenario;
+use sim::history::{EventKind, History};
+use sim::scenario::{Fault, FaultKind, Scenario};
 use sim::{CoreFactory, RunOptions, RunOutcome, TraceHash};
 use std::collections::BTreeMap;
 
@@ -259,13 +259,12 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
         checkers::add_context(model, &mut violated.violation);
     }
     coverage.limitations.extend(limitations.iter().map(|(name, what)| (format!("{name}: {what}"), 1)));
-    let (mut faults, mut unreached) = (BTreeMap::new(), Vec::from_iter(&scenario.faults));
+    let mut faults = BTreeMap::new();
     for record in &outcome.history.records {
         if let EventKind::FaultStarted { fault } = record.kind
             && let Some(fault) = scenario.faults.iter().find(|known| known.id == fault)
         {
             *faults.entry(fault.kind.name()).or_default() += 1;
-            unreached.retain(|other| other.id != fault.id);
         }
     }
     if scenario.bridge_count() == 0 {
@@ -276,12 +275,9 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
         chaos_checkers::latency::sample_times(model, &mut coverage);
     }
     if family.must_reach_all() {
-        let faults = unreached.into_iter().map(|fault| {
-            format!(
-                "reached the fault {} ({}); let it begin before the end of `duration`",
-                fault.id,
-                fault.kind.keyword()
-            )
+        let faults = scenario.faults.iter().filter_map(|fault| {
+            let advice = advice_if_unreached(fault, &outcome.history)?;
+            Some(format!("reached the fault {} ({}); {advice}", fault.id, fault.kind.keyword()))
         });
         let is_idle = outcome.stats.delivered == 0 && coverage.packets.contains_key("sent SUBSCRIBE");
         let delivery =
@@ -302,6 +298,25 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
         coverage_points,
         coverage,
     }
+}
+
+/// Says how to make `fault` happen, if it did not.
+fn advice_if_unreached(fault: &Fault, history: &History) -> Option<&'static str> {
+    let kinds = history.records.iter().map(|record| &record.kind);
+    let mut later =
+        kinds.skip_while(|kind| !matches!(kind, EventKind::FaultStarted { fault: id } if *id == fault.id));
+    if later.next().is_none() {
+        return Some("let it begin before the end of `duration`");
+    }
+    let (FaultKind::CrashAtDiskOp { node, .. }
+    | FaultKind::FailSync { node }
+    | FaultKind::FailWrite { node }) = fault.kind
+    else {
+        return None;
+    };
+    let has_fired = later.any(|kind| matches!(kind, EventKind::NodeDown { node: down, .. } if *down == node));
+    (!has_fired)
+        .then_some("the node did not make that disk call, so let the fault last longer or add traffic")
 }
 
 /// Whether the checker with this number can report work that is merely pending when a run is aborted.
