@@ -7,6 +7,7 @@ use super::messages::{UnstablePeriods, has_ordered_topics, may_drop_unseen};
 use super::{Checker, Verdict, Violation, backpressure, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::availability::before;
+use crate::model::requests::{self, RequestKind};
 use crate::model::{
     Conn, DeliveryStatus, ExpectedDelivery, LifetimeId, Model, Publication, SessionLifetime, SessionStart,
     SubscribedFilter, garbled_at,
@@ -126,6 +127,7 @@ pub(super) const RESUMED_SUBSCRIPTIONS_ACTIVE: Checker = Checker {
 /// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time no node, link or leader
 ///   was unstable and neither client had a fault or a half-open connection: QoS 0 is never resent. Outside the
 ///   simulator and in a federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
+///   That time lasts until 2 s after the answers to the publisher's earlier SUBSCRIBE and UNSUBSCRIBE.
 /// - A QoS 0 message that followed malformed bytes, was refused, was sent twice, may have expired before the
 ///   run ended, has a recorded drop reason, or whose publisher or subscriber may have lacked the permission.
 ///   Will messages, which `WillSent` (checker 29) covers.
@@ -408,6 +410,7 @@ fn missed(
             let is_queued = |other: &SubscribedFilter<'_>| {
                 other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
             };
+            let is_missing = !arrived.contains(&(lifetime.no, message.tag));
             let is_judged = is_judged!(model, "deliveries without a fault",
                 has_client_fault(model, conn, sent_at) => "a fault affected the subscriber",
                 is_throttled && conn.closed.is_some() => "a threshold limits throughput, and the subscriber left",
@@ -415,8 +418,10 @@ fn missed(
                 sub.options.qos != QoS::AtMostOnce && left_with_backlog(model, lifetime, conn, message)
                     => LEFT_WITH_BACKLOG,
                 has_reason(model, lifetime, message) => HAS_REASON,
+                is_missing && met_fault_after_waiting(model, &stability, message, conn)
+                    => "the publish waited behind subscription requests until a fault",
             );
-            if is_judged && !arrived.contains(&(lifetime.no, message.tag)) {
+            if is_judged && is_missing {
                 let what = format!(
                     "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault \
                      affected its path",
@@ -429,6 +434,28 @@ fn missed(
         }
     }
     None
+}
+
+/// Whether `message` waited behind its connection's SUBSCRIBE or UNSUBSCRIBE requests, and a fault or a close may
+/// have affected it in that time or during its delivery to `subscriber`.
+fn met_fault_after_waiting(
+    model: &Model<'_>,
+    stability: &UnstablePeriods,
+    message: &Publication<'_>,
+    subscriber: &Conn<'_>,
+) -> bool {
+    let (sent, publisher) = (message.first().index, &model.conns[&message.first().conn]);
+    let earlier = requests::of(model, publisher).into_iter().filter(|request| {
+        request.sent < sent && matches!(request.kind, RequestKind::Subscribe(_) | RequestKind::Unsubscribe(_))
+    });
+    let answered = earlier.filter_map(|request| request.answered).max();
+    let Some(handled_at) = answered.filter(|index| sent < *index).map(|index| model.at(index)) else {
+        return false;
+    };
+    let (from, until) = (model.at(sent), handled_at + QOS0_DELAY_MAX);
+    !(stability.holds(from, until) || model.faults.calm(from, until))
+        || !stays(model, subscriber, handled_at)
+        || has_client_fault(model, subscriber, handled_at)
 }
 
 /// Whether the broker surely read a message: its connection stayed open, and it was acknowledged or, with

@@ -17,6 +17,8 @@ use std::ops::Range;
 /// - Will messages, whose publish time the broker chooses, and duplicates.
 /// - At another site: a message that was too large, forbidden or unmatched for some time before its
 ///   delivery. Later ones pass it, and it may still be forwarded after a crash. A resent dead letter.
+/// - At another site: a retained QoS 0 message behind one without RETAIN, if an older retained message arrived from
+///   the bridge's queue meanwhile. The bridge then sends the newer value again.
 /// - At another site: a message while that site refused the bridge for lack of memory.
 /// - At another site: a repeated message, if its first copy preceded a subscription or was dropped.
 /// - Messages that a shared subscription of the session may have matched: a group may reassign a message late.
@@ -97,6 +99,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "a full queue may have dropped the first copy",
                         bridges.is_some_and(|it| it.was_resent(message) || it.was_resent(later))
                             => "a dead letter was resent",
+                        bridges.is_some() && !later.retain && was_replaced_by_older(model, deliveries, message, delivery)
+                            => "the bridge restored a retained QoS 0 message",
                         bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.index)))
                             => "the bridge or the other site may have rejected the message",
                         model.was_withheld(lifetime, message.tag, 0..other.index) && may_count_as_sent(model, lifetime, other)
@@ -129,6 +133,27 @@ fn order(model: &Model<'_>) -> Option<Violation> {
         }
     }
     None
+}
+
+/// Whether `message` is retained with QoS 0, and an older retained message of its topic with a higher QoS was
+/// delivered between its publish and its `delivery`.
+fn was_replaced_by_older(
+    model: &Model<'_>,
+    deliveries: &[Delivery<'_>],
+    message: &Publication<'_>,
+    delivery: &Delivery<'_>,
+) -> bool {
+    let sent = message.first().index;
+    let between = deliveries.iter().filter(|other| (sent..delivery.index).contains(&other.index));
+    let mut messages = between.filter_map(|other| model.published.get(&other.tag?));
+    message.retain
+        && message.qos == QoS::AtMostOnce
+        && messages.any(|older| {
+            older.retain
+                && older.qos != QoS::AtMostOnce
+                && older.topic == message.topic
+                && older.first().index < sent
+        })
 }
 
 /// The ordering key: deliveries with the same key must arrive in publish order. \[MQTT-4.6.0-5\]
