@@ -180,9 +180,14 @@ fn departing_leader_tries_remaining_voters_in_turn() {
 fn departing_leader_transfers_to_remaining_voter() {
     let mut subject = leader();
     let wanted = nodes([3, 4]);
-    assert!(steps(&mut subject, &wanted));
-    acknowledge_all(&mut subject, &[2, 3, 4]);
-    subject.receive_ack(4, subject.group.last());
+    // Node 4 becomes a learner, and replaces node 2 through joint consensus. The leader goes last.
+    for _ in 0..3 {
+        assert!(steps(&mut subject, &wanted));
+        assert_eq!(subject.group.transfer_target(), None);
+        acknowledge_all(&mut subject, &[2, 3, 4]);
+        subject.receive_ack(4, subject.group.last());
+    }
+    assert_eq!(subject.group.members().voters, nodes([1, 3, 4]));
     assert!(!steps(&mut subject, &wanted));
     assert_eq!(subject.group.transfer_target(), Some(NodeId(3)));
 }
