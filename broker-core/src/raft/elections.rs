@@ -2,7 +2,7 @@
 
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::message::RaftMessage;
+use super::message::{LogPosition, RaftMessage};
 use super::setup::{GroupSetup, HEARTBEAT_TICKS, RaftRole, election_ticks, election_ticks_end};
 use crate::base::ids::{NodeId, Term};
 use crate::base::rng::mix;
@@ -150,6 +150,14 @@ impl RaftGroup {
         }
         self.delayed_ticks += 1;
         self.delayed_ticks <= CAMPAIGN_DELAY_TICKS
+    }
+
+    /// Ends the delay of this replica's campaign if a candidate's log, which ends at `last`, is outdated. This
+    /// replica may then be the only one that can win.
+    pub(super) fn end_delay_if_ahead(&mut self, last: LogPosition) {
+        if self.delayed_ticks > 0 && !self.raw.raft.raft_log.is_up_to_date(last.index.0, last.term.0) {
+            self.delayed_ticks = CAMPAIGN_DELAY_TICKS;
+        }
     }
 
     /// Speeds up the election if `peer`, whose link is down, is the leader. The leader's process

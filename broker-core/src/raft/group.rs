@@ -292,8 +292,12 @@ impl RaftGroup {
                 Ok(())
             };
         }
-        if let RaftMessage::Vote { granted: false, committed, .. } = &wire {
-            self.abandon_campaign_if_behind(committed.index);
+        match &wire {
+            RaftMessage::Vote { granted: false, committed, .. } => {
+                self.abandon_campaign_if_behind(committed.index)
+            }
+            RaftMessage::Campaign { last, .. } => self.end_delay_if_ahead(*last),
+            _ => {}
         }
         // Never store an entry that this binary cannot apply: the node would then be unable to
         // start.
