@@ -30,6 +30,12 @@ impl FederatedNode {
         request: MigrationRequest,
         gateway: &mut Gateway,
     ) {
+        // Refuse another user at once. The session may move meanwhile, to a node that has already answered.
+        if self.local.shard_state().conflicting_owner(&request.client_id, &request.claim).is_some() {
+            let (number, client_id, answer) =
+                (request.number, request.client_id, MigrationResponse::Stranger);
+            return send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
+        }
         let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
         let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
         let is_sending =
@@ -41,9 +47,7 @@ impl FederatedNode {
         }
         let MigrationRequest { number, client_id, claim, clean, late } = request;
         let state = self.local.shard_state();
-        let answer = if state.conflicting_owner(&client_id, &claim).is_some() {
-            Some(MigrationResponse::Stranger)
-        } else if self.has_later(peer, &client_id, late, gateway) {
+        let answer = if self.has_later(peer, &client_id, late, gateway) {
             Some(MigrationResponse::Stays)
         } else {
             (!is_connecting && state.session_of(&client_id).is_none()).then_some(MigrationResponse::Nothing)
