@@ -7,7 +7,8 @@ use broker_core::ids::NodeId;
 use broker_core::internal::architecture::federated::describe_frame;
 use std::collections::BTreeMap;
 
-/// Without a loop, a message crosses a link again only if its publisher resends it, or if the link has failed.
+/// A message is in a loop if it has crossed one link of a cycle this often, and each other link half as often. A
+/// single link proves nothing, because a node resends a message for as long as its peer refuses it.
 const CROSSINGS_MAX: u32 = 10;
 
 /// How often each message has crossed each link, by receiver and sender, since a node or link last changed.
@@ -32,6 +33,8 @@ impl LoopDetector {
                     "a message is forwarded in a loop; {tag} circulates through the nodes {path}, and has crossed \
                      the link from node {from} to node {to} {CROSSINGS_MAX} times"
                 );
+                // The other frames of the run's last event need no report of their own.
+                self.0.clear();
                 return Err(StateViolation::new(StateInvariant::NoForwardingLoop, message));
             }
         }
@@ -44,6 +47,7 @@ impl LoopDetector {
         loop {
             let [receiver, node] = *path.last_chunk()?;
             let senders = self.0.range((tag, node, NodeId(0))..=(tag, node, NodeId(u32::MAX)));
+            let senders = senders.filter(|(_, count)| **count >= CROSSINGS_MAX / 2);
             // Few routers return a message to its sender.
             let (&(.., sender), _) =
                 senders.max_by_key(|((.., sender), count)| (*sender != receiver, **count))?;

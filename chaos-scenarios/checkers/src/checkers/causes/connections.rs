@@ -404,10 +404,14 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
                 || cx.delayed_since(self.conn, lifetime).is_some())
     }
 
-    /// Whether the handshake timed out while the broker waited for the client's AUTH.
+    /// Whether the handshake timed out while the broker waited for the client's AUTH. A client does not send that on
+    /// a connection that it has abandoned.
     fn has_late_auth(&self) -> bool {
         let authenticates = |kind: &FaultKind| *kind == FaultKind::EnhancedAuth { client: self.conn.client };
-        self.cx.has_fault(self.lifetime(), authenticates) && self.has_timed_out()
+        let timeout = Duration::from_millis(self.cx.limit(|limits| limits.connect_timeout_ms));
+        let is_abandoned = self.conn.kept_until < self.decision().until
+            && self.lifetime().length() + self.cx.drift() >= timeout;
+        self.cx.has_fault(self.lifetime(), authenticates) && (is_abandoned || self.has_timed_out())
     }
 
     /// Whether a publish could not be stored, and the client's protocol has no negative
