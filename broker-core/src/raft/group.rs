@@ -294,7 +294,7 @@ impl RaftGroup {
         }
         match &wire {
             RaftMessage::Vote { granted: false, committed, .. } => {
-                self.abandon_campaign_if_behind(committed.index)
+                self.abandon_campaign_if_behind(committed.index);
             }
             RaftMessage::Campaign { last, .. } => self.end_delay_if_ahead(*last),
             _ => {}
