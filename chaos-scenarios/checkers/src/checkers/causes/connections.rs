@@ -393,12 +393,19 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             || !lifetimes.any(|session| session.conns.windows(2).any(spans_connect))
     }
 
+    fn connect_timeout(&self) -> Duration {
+        Duration::from_millis(self.cx.limit(|limits| limits.connect_timeout_ms))
+    }
+
+    fn has_outlasted_connect_timeout(&self) -> bool {
+        self.lifetime().length() + self.cx.drift() >= self.connect_timeout()
+    }
+
     /// Whether the handshake took longer than the connect timeout, and a fault explains that.
     fn has_timed_out(&self) -> bool {
-        let (cx, lifetime) = (self.cx, self.lifetime());
-        let timeout = Duration::from_millis(cx.limit(|limits| limits.connect_timeout_ms));
+        let (cx, lifetime, timeout) = (self.cx, self.lifetime(), self.connect_timeout());
         let must_be_served = || timeout >= LEASE && cx.is_in_majority(self.conn.node, lifetime.since(LEASE));
-        lifetime.length() + cx.drift() >= timeout
+        self.has_outlasted_connect_timeout()
             && (timeout <= cx.transit
                 || (cx.is_disrupted(lifetime) && !must_be_served())
                 || cx.delayed_since(self.conn, lifetime).is_some())
@@ -408,9 +415,8 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
     /// a connection that it has abandoned.
     fn has_late_auth(&self) -> bool {
         let authenticates = |kind: &FaultKind| *kind == FaultKind::EnhancedAuth { client: self.conn.client };
-        let timeout = Duration::from_millis(self.cx.limit(|limits| limits.connect_timeout_ms));
-        let is_abandoned = self.conn.kept_until < self.decision().until
-            && self.lifetime().length() + self.cx.drift() >= timeout;
+        let is_abandoned =
+            self.conn.kept_until < self.decision().until && self.has_outlasted_connect_timeout();
         self.cx.has_fault(self.lifetime(), authenticates) && (is_abandoned || self.has_timed_out())
     }
 
