@@ -8,7 +8,7 @@ use crate::base::ids::{NodeId, Term};
 use crate::base::rng::mix;
 use raft::{SnapshotStatus, StateRole};
 
-/// Ticks (4 s) for which a replica that is low on disk space delays its campaign, so that another
+/// Ticks (4 s) for which a replica that avoids leadership delays its campaign, so that another
 /// replica can win. Long enough for two elections.
 const CAMPAIGN_DELAY_TICKS: usize = 40;
 

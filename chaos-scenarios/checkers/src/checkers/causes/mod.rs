@@ -98,6 +98,7 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   during a fault, because the broker does not read a connection during its takeover.
 /// - Packet Too Large (0x95) is allowed if the client's Maximum Packet Size is below 64 bytes, because a
 ///   response may not fit.
+/// - A handshake with AUTH may time out without a fault, if the client has abandoned that connection.
 /// - The operator's kick, ban or redirect justifies the close of that connection, and the deletion of its
 ///   session justifies 0x8E.
 /// - A close is not checked if the client sends DISCONNECT or never notices the end. Outside the simulator, the

@@ -156,7 +156,9 @@ pub(super) const NO_LEAK: Checker = Checker {
 };
 
 /// Exemptions:
-/// - A message that crosses no link ten times between two changes of a node or link.
+/// - A message, until it has crossed one link of a cycle ten times and each other link five times. A change of a
+///   node or link restarts the counts.
+/// - A message whose payload has no tag, such as an empty one.
 pub(super) const NO_FORWARDING_LOOP: Checker = Checker {
     number: 107,
     name: "NoForwardingLoop",
