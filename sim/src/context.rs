@@ -51,6 +51,8 @@ pub(crate) enum ArchiveWake {
     Command(u32),
     /// The status of the node's copy is sampled.
     Sample,
+    /// The findings of the node's value rules are sampled.
+    Values,
 }
 
 /// An event of a broker process.

@@ -22,7 +22,8 @@ mod state_violation;
 pub use admin::AdminEvent;
 pub use alerts::{AlertEvent, AlertFact, AlertNotification};
 pub use archive::{
-    ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, FileClaim, RowChange,
+    ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, FileClaim,
+    ReportedExcursion, RowChange, ValueFindings, WatchRule,
 };
 pub use backup::{BackupEvent, DamagedRange, ReportedLosses, RestoreRun, SalvageReport};
 pub use bridge::{BridgeEvent, DeadLetterAction};

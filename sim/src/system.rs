@@ -178,6 +178,7 @@ impl<'a> System for BrokerSystem<'a> {
                     && self.view.is_settled(self.scenario)
                     && self.backup.command.is_none()
                     && self.alerts.is_settled(world.context.core_now())
+                    && self.are_values_settled(world)
                     && self.have_settings_converged()
                     && self.are_bridges_settled();
                 if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {

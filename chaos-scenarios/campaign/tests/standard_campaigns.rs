@@ -32,7 +32,7 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(300, 5_000));
-    // Seven scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // Eight scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
         [
@@ -43,6 +43,7 @@ fn cluster() {
             "latency-budget",
             "archived-readings",
             "alert-handover",
+            "watched-values",
         ]
         .contains(&task.family.name)
             && !task.regression
@@ -95,6 +96,15 @@ fn alert_handover() {
     let mut counts = cases::CaseCounts::all(&summary.coverage);
     counts.retain(|it| it.checker.name.starts_with("Alert") && it.judged() >= 200);
     assert_eq!(counts.len(), 3, "both states and the order must be judged: {counts:?}");
+}
+
+#[test]
+fn watched_values() {
+    let family = families::find("watched-values").expect("the family exists");
+    let summary = run("watched values", &campaign::tasks(0, short_or_full(40, 600), Some(family)));
+    let mut counts = cases::CaseCounts::all(&summary.coverage);
+    counts.retain(|it| it.checker.name == "ValuesAreWatched" && it.judged() >= 20);
+    assert_eq!(counts.len(), 5, "topics, both values, excursions and holders must be judged: {counts:?}");
 }
 
 #[test]

@@ -114,6 +114,7 @@ impl Submission {
             ArchiveCommand::Import { .. } => {
                 return Ok(import(&self.imported_rows(command), None, &data_set()?));
             }
+            ArchiveCommand::Watch { .. } => unreachable!("a rule is a change of the settings"),
             ArchiveCommand::Backup => {
                 return Ok((CommandState::Inventory(data_set()?), ArchiveRequest::Inventory));
             }

@@ -6,7 +6,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::archive::{ArchiveGap, ArchivePolicy, Deletion};
 use serde::Serialize;
 use std::fmt;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 /// An event of the archive. All times in its fields are Unix milliseconds.
 #[derive(Clone, Debug, Serialize)]
@@ -26,6 +26,43 @@ pub enum ArchiveEvent {
     Stored { node: NodeId, change: RowChange, readings: Vec<ArchivedReading> },
     /// The store of `node` has committed another `claim`, after the rows of the same commit.
     Claimed { node: NodeId, claim: FileClaim },
+    /// The alerts of `node` have evaluated its value rules.
+    Values { node: NodeId, findings: ValueFindings },
+}
+
+/// The result of one evaluation of a node's value rules.
+#[derive(Clone, Debug, Serialize)]
+pub struct ValueFindings {
+    /// The rules in the node's settings.
+    pub rules: Vec<WatchRule>,
+    /// Whether the node would resolve each alert that `current` lacks.
+    pub is_decided: bool,
+    /// The excursions whose alerts must fire.
+    pub current: Vec<ReportedExcursion>,
+    /// The excursions that have ended recently.
+    pub past: Vec<ReportedExcursion>,
+}
+
+/// The rule that an [`ArchiveCommand::Watch`] has created.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct WatchRule {
+    /// The topic filter.
+    pub filter: String,
+    /// The seconds for which a violation must last.
+    pub for_s: u32,
+    /// The time of the command.
+    pub created_ms: i64,
+}
+
+/// A period in which the readings of one topic have violated a rule.
+#[derive(Clone, Debug, Serialize)]
+pub struct ReportedExcursion {
+    /// The rule.
+    pub rule: WatchRule,
+    /// The topic.
+    pub topic: String,
+    /// The arrival times of the first and the last bad reading.
+    pub arrivals: RangeInclusive<i64>,
 }
 
 /// The readings that a file vouches for.
@@ -137,6 +174,17 @@ impl fmt::Display for ArchiveEvent {
             ArchiveEvent::Claimed { node, claim: FileClaim { synced_ms, gaps } } => {
                 write!(f, "the file of node {node} vouches for the readings before {synced_ms}")?;
                 write_gaps(f, gaps)
+            }
+            ArchiveEvent::Values { node, findings: ValueFindings { is_decided, current, past, .. } } => {
+                let topics =
+                    |all: &[ReportedExcursion]| Vec::from_iter(all.iter().map(|it| it.topic.clone()));
+                let doubt = if *is_decided { "" } else { ", and may miss others" };
+                write!(
+                    f,
+                    "node {node} finds bad values on {:?}, past ones on {:?}{doubt}",
+                    topics(current),
+                    topics(past)
+                )
             }
             ArchiveEvent::Policy(policy) => write!(
                 f,

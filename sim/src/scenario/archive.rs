@@ -1,9 +1,15 @@
 //! The operator's commands for the archive, and the faults of its store.
 
+use broker_core::time::Duration;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A command of `quorate archive`, `quorate export` or `quorate backup`.
+/// The longest payload that a value rule reads as a state. See `docs/reference/samples.md`.
+pub const STATE_BYTES_MAX: usize = 32;
+/// The deadline of the alerts, in the real seconds that the value rules use.
+pub const VALUE_DEADLINE: Duration = Duration::from_secs(super::ALERT_DEADLINE_S as u64);
+
+/// A command of `quorate archive`, `quorate export`, `quorate backup` or `quorate topics watch`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ArchiveCommand {
@@ -45,6 +51,13 @@ pub enum ArchiveCommand {
     Backup,
     /// Imports the operator's backup, if there is one.
     Restore,
+    /// Adds or replaces a value rule, which a payload of more than [`STATE_BYTES_MAX`] violates.
+    Watch {
+        /// The topic filter.
+        filter: String,
+        /// The seconds for which the violation must last.
+        for_s: u32,
+    },
 }
 
 /// A fault of the store that keeps a node's copy of the archive. The node's log is not affected.
@@ -101,6 +114,9 @@ impl fmt::Display for ArchiveCommand {
             }
             ArchiveCommand::Backup => f.write_str("back up the archive"),
             ArchiveCommand::Restore => f.write_str("import the backup of the archive"),
+            ArchiveCommand::Watch { filter, for_s } => {
+                write!(f, "alert for a value on '{filter}' that is bad for {for_s} s")
+            }
         }
     }
 }

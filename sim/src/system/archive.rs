@@ -1,6 +1,7 @@
 //! Connects the nodes of the first site to their stores for the archive, and to its operator.
 
 mod observation;
+mod values;
 
 use super::BrokerSystem;
 use crate::archive::{ArchiveOperator, FileCopy, JobQueue, SimStore};
@@ -51,6 +52,8 @@ struct ArchiveNode {
     revision: Option<u64>,
     /// The latest command that exports at this node in the liveness phase.
     final_export: Option<u32>,
+    /// The names and the subjects of the alerts that the last sample of its value rules has fired.
+    violations: Vec<(&'static str, String)>,
 }
 
 impl ArchiveDriver {
@@ -65,6 +68,7 @@ impl ArchiveDriver {
             claim: FileClaim::default(),
             revision: None,
             final_export: None,
+            violations: Vec::new(),
         });
         ArchiveDriver {
             nodes: nodes.collect(),
@@ -145,6 +149,7 @@ impl BrokerSystem<'_> {
         let options = ArchiveOptions { size_max_bytes: None, queries_max: 2, initial_filters: Vec::new() };
         self.archive_input(world, node, ArchiveInput::Start(options));
         self.sample_status(world, node);
+        self.start_value_samples(world, node);
     }
 
     pub(super) fn on_archive_output(&mut self, world: &mut World<Self>, node: Node, output: ArchiveOutput) {
@@ -177,6 +182,7 @@ impl BrokerSystem<'_> {
             ArchiveWake::Job(id) => self.finish_job(world, node, id),
             ArchiveWake::Command(id) => self.send_archive_request(world, node, id),
             ArchiveWake::Sample => self.sample_status(world, node),
+            ArchiveWake::Values => self.sample_values(world, node),
         }
     }
 
@@ -198,6 +204,9 @@ impl BrokerSystem<'_> {
         let node = engine_node(self.scenario, node);
         let Some(own) = self.archive.nodes.get_mut(node.0) else { return };
         match (kind, phase == FaultPhase::Started) {
+            (FaultKind::Archive { command: ArchiveCommand::Watch { filter, for_s }, .. }, true) => {
+                self.watch_values(world, node, filter, *for_s);
+            }
             (FaultKind::Archive { command, .. }, true) if world.is_running(node) => {
                 self.submit_archive_command(world, node, command.clone());
             }

@@ -247,6 +247,7 @@ pub const ALL: &[Checker] = &[
     alerts::ALERT_STATE_SHOWN,
     alerts::ALERTS_HAVE_CAUSES,
     state::NO_FORWARDING_LOOP,
+    archive::VALUES_ARE_WATCHED,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

@@ -6,7 +6,7 @@ use broker_core::internal::archive::ArchivePolicy;
 use broker_core::time::Instant;
 use sim::history::{
     ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, EventKind, FileClaim,
-    History, MessageId, RowChange,
+    History, MessageId, RowChange, ValueFindings,
 };
 use sim::scenario::{ArchiveCommand, FaultKind, Scenario, StoreFault};
 use std::collections::BTreeMap;
@@ -106,6 +106,7 @@ pub(crate) struct ArchiveLog<'a> {
     /// The changes of each reading in all stores.
     pub(crate) rows: BTreeMap<ReadingKey<'a>, Vec<(RecordIndex, NodeId, RowChange)>>,
     pub(crate) claims: Vec<(RecordIndex, NodeId, &'a FileClaim)>,
+    pub(crate) values: Vec<(RecordIndex, NodeId, &'a ValueFindings)>,
     pub(crate) store_faults: Vec<StoreFaultWindow>,
 }
 
@@ -154,6 +155,7 @@ impl<'a> ArchiveLog<'a> {
             }
             ArchiveEvent::Status { node, status } => self.statuses.push((index, *node, status.as_ref())),
             ArchiveEvent::Claimed { node, claim } => self.claims.push((index, *node, claim)),
+            ArchiveEvent::Values { node, findings } => self.values.push((index, *node, findings)),
             ArchiveEvent::Policy(policy) => self.policies.push((index, &**policy)),
             ArchiveEvent::Stored { node, change, readings } => {
                 for reading in readings {

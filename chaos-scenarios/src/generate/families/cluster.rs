@@ -23,6 +23,7 @@ mod sys_topics;
 mod unequal_disks;
 mod unlogged_publish;
 mod upgrades;
+mod watched_values;
 
 use super::ScenarioFamily;
 use super::general::{DENSE_GUIDED_SWARM, DENSE_SWARM};
@@ -117,16 +118,16 @@ pub fn all() -> &'static [ScenarioFamily] {
             .chain(portable)
             .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY, lost_gateway::FAMILY])
             .chain([latency_budget::FAMILY, DENSE_SWARM, DENSE_GUIDED_SWARM, archived_readings::FAMILY])
-            .chain([alert_handover::FAMILY])
+            .chain([alert_handover::FAMILY, watched_values::FAMILY])
             .collect()
     });
     &FAMILIES
 }
 
-/// The families that share the odd seeds: all except the two swarms and the last nine,
+/// The families that share the odd seeds: all except the two swarms and the last ten,
 /// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 9]
+    &all()[2..all().len() - 10]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -142,8 +143,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 /// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
 /// swarms. The dense swarms take about three seeds in ten, from the guided swarm and from the later rounds
 /// of the targeted families. The family for the latency budget takes one seed in 200, and those for the
-/// archive and the alerts one in 50, unless a dense swarm has it. These two are random themselves, so they also
-/// take a third of the later rounds.
+/// archive, the alerts and the value rules one in 50, unless a dense swarm has it. The first two of those also
+/// take a third of the later rounds, because they are random themselves.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
@@ -173,6 +174,9 @@ pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     }
     if seed % 50 == 34 && seed >= 150 {
         return &alert_handover::FAMILY;
+    }
+    if seed % 50 == 30 && seed >= 150 {
+        return &watched_values::FAMILY;
     }
     let (round, index) = (seed / 2 / named().len() as u64, seed / 2 % named().len() as u64);
     let dense_thirds = match round {

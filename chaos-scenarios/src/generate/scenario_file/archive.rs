@@ -28,6 +28,7 @@ pub(super) fn visit_command(fields: &mut TableVisitor<'_>, command: &mut Archive
         ("export", ArchiveCommand::Export { partial: false, age_max_ms: None }),
         ("backup", ArchiveCommand::Backup),
         ("restore", ArchiveCommand::Restore),
+        ("watch", ArchiveCommand::Watch { filter: String::new(), for_s: 0 }),
     ];
     fields.variant("command", command, &commands);
     match command {
@@ -46,6 +47,10 @@ pub(super) fn visit_command(fields: &mut TableVisitor<'_>, command: &mut Archive
             fields.required("topic", topic, &TextCodec::Topic);
             fields.optional("readings", readings, 10, &POSITIVE.at_most(LIST_MAX as i128));
             fields.optional("age", age_s, 3_600, &SECONDS.at_most(3_650 * 86_400));
+        }
+        ArchiveCommand::Watch { filter, for_s } => {
+            fields.required("filter", filter, &TextCodec::Filter);
+            fields.optional("for", for_s, 0, &SECONDS);
         }
         ArchiveCommand::Export { partial, age_max_ms } => {
             fields.optional("partial", partial, false, &BoolCodec);

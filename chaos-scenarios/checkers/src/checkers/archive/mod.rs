@@ -1,10 +1,11 @@
-//! The archive keeps, deletes and reports as `docs/guide/archive.md` promises (checkers 101 to 104).
+//! The archive keeps, deletes and reports as `docs/guide/archive.md` promises (checkers 101 to 104), and its
+//! holders evaluate the value rules (checker 108).
 //!
 //! | module | role |
 //! |---|---|
 //! | `conditions`, `clocks` | the faults that limit the guarantees, and the bounds of the wall clocks |
 //! | `owed`, `removal` | the readings that the archive must have, and those that it may lack |
-//! | `completeness`, `claims`, `rows`, `deletions`, `gaps`, `recovery` | the rules |
+//! | `completeness`, `claims`, `rows`, `deletions`, `gaps`, `recovery`, `values` | the rules |
 
 mod claims;
 mod clocks;
@@ -18,6 +19,7 @@ mod removal;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use super::{Checker, Verdict, Violation};
 use crate::model::Model;
@@ -89,6 +91,26 @@ pub(super) const ARCHIVE_RECOVERS: Checker = Checker {
     statement: "after all faults heal, up to three members hold the archive, each copy is complete, no reading expires on arrival, and an export succeeds at every member",
     clause: "ours",
     check: |model| if_archived(model, || recovery::first_violation(model)),
+};
+
+/// Exemptions:
+/// - Runs that may lose acknowledged log data, or whose final exports report a gap.
+/// - A topic with several publishers, a will, an untagged reading, a deletion, a removed filter, or a reading that a
+///   copy has purged or hidden. The readings after one that the archive does not owe.
+/// - A node that lacks the rule. An omission by a node that does not resolve alerts at that time.
+/// - An excursion that is never reported, and a holder that cannot resolve alerts, in a run that checker 104 exempts.
+pub(super) const VALUES_ARE_WATCHED: Checker = Checker {
+    number: 108,
+    name: "ValuesAreWatched",
+    statement: "some node reports each excursion of a watched value, no node contradicts the value 60 s after its alert or resolution is due, and 60 s after all faults heal each holder can resolve alerts",
+    clause: "ours",
+    check: |model| {
+        if model.archive.values.is_empty() {
+            model.cases.exempt_run("the run has no value rule");
+            return Verdict::Holds;
+        }
+        Verdict::first(values::first_violation(model))
+    },
 };
 
 fn if_archived(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {

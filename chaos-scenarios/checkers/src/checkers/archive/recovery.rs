@@ -3,7 +3,6 @@
 use super::clocks::WallClocks;
 use super::conditions::{LOST_LOG, fewest_replicas, final_exports, founders, is_damaged, may_lose_log};
 use crate::checkers::Violation;
-use crate::checkers::cases::is_judged;
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -14,26 +13,37 @@ use sim::scenario::FaultKind;
 /// The number of copies in a cluster with enough members.
 const COPIES: usize = 3;
 
+/// The reason for which the archive need not be whole at the end of the run.
+pub(super) fn unrecoverable(model: &Model<'_>) -> Option<&'static str> {
+    let (level, mut lost) = last_view(model);
+    lost.retain(|it| is_lost(model, *it));
+    let is_holder =
+        |node: &NodeId| model.archive.policies.last().is_some_and(|it| it.1.holders.contains(&node.0));
+    let is_disk_full = model.faults.windows.iter().any(|it| matches!(it.kind, FaultKind::SmallDisk { .. }))
+        && model.history.events().any(|(.., event)| *event == Event::DiskFull);
+    let is_refused = model.history.records.iter().any(|it| matches!(it.kind, EventKind::NodeRefused { .. }));
+    let reasons = [
+        (may_lose_log(model), LOST_LOG),
+        (is_refused, "a node refuses to start"),
+        (is_disk_full, "a small disk has filled up"),
+        (level < FeatureLevel::NEWEST, "versions are mixed"),
+        (
+            lost.iter().any(is_holder) || 2 * lost.len() >= fewest_replicas(model),
+            "a holder or a quorum is lost, but still a member",
+        ),
+    ];
+    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+}
+
 pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
     let (faults, log) = (&model.faults, &model.archive);
     let (healed, end) = faults.healed.zip(faults.end)?;
     let &(changed, policy) = log.policies.last()?;
-    let (level, members) = last_view(model);
-    let (lost, running): (Vec<NodeId>, Vec<NodeId>) =
-        members.iter().copied().partition(|it| is_lost(model, *it));
-    let is_disk_full = faults.windows.iter().any(|it| matches!(it.kind, FaultKind::SmallDisk { .. }))
-        && model.history.events().any(|(.., event)| *event == Event::DiskFull);
-    if !is_judged!(model, "archives",
-        may_lose_log(model) => LOST_LOG,
-        model.history.records.iter().any(|it| matches!(it.kind, EventKind::NodeRefused { .. }))
-            => "a node refuses to start",
-        is_disk_full => "a small disk has filled up",
-        level < FeatureLevel::NEWEST => "versions are mixed",
-        lost.iter().any(|it| policy.holders.contains(&it.0)) || 2 * lost.len() >= fewest_replicas(model)
-            => "a holder or a quorum is lost, but still a member",
-    ) {
+    if !model.cases.count_one("archives", unrecoverable(model)) {
         return None;
     }
+    let (_, mut running) = last_view(model);
+    running.retain(|it| !is_lost(model, *it));
     let holders = Vec::from_iter(policy.holders.iter().copied().map(NodeId));
     if holders.len() != running.len().min(COPIES) || !holders.iter().all(|it| running.contains(it)) {
         let running = Vec::from_iter(running.iter().map(|it| it.0));

@@ -1,11 +1,14 @@
 //! Histories of a single node with an archive of `lab/#`.
 
-use super::{ARCHIVE_RECOVERS, DELETIONS_ARE_EXACT, EXPORT_IS_COMPLETE, GAPS_ARE_NECESSARY};
+use super::{
+    ARCHIVE_RECOVERS, DELETIONS_ARE_EXACT, EXPORT_IS_COMPLETE, GAPS_ARE_NECESSARY, VALUES_ARE_WATCHED,
+};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::ids::NodeId;
 use broker_core::internal::archive::{ArchiveFilter, ArchiveGap, ArchivePolicy, Deletion, GapReason};
 use sim::history::{
-    ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, EventKind, RowChange,
+    Ack, ArchiveAnswer, ArchiveCopyStatus, ArchiveEvent, ArchiveExport, ArchivedReading, EventKind, Packet,
+    Publish, ReportedExcursion, RowChange, ValueFindings, WatchRule,
 };
 use sim::scenario::{ArchiveCommand, FaultKind, StoreFault};
 
@@ -91,6 +94,30 @@ impl ArchiveRun {
     fn gap(&self, after_ms: i64) -> ArchiveGap {
         let from_ms = self.row.arrived_ms + after_ms;
         ArchiveGap::open(from_ms, from_ms + 10, GapReason::Damaged)
+    }
+
+    /// Stores an acknowledged reading that violates each value rule.
+    fn publishes_bad_value(&mut self) {
+        let alice = self.row.message.unwrap().publisher;
+        let tag = self.builder.name(alice);
+        let (topic, payload) = ("lab/a".into(), tag.payload(40));
+        let publish = Publish { topic, payload, qos: QOS1, id: 2, topic_on_wire: true, ..Publish::default() };
+        self.builder.sends(alice, Packet::Publish(publish));
+        self.builder.got(alice, Packet::PubAck(Ack { id: 2, reason: 0 }));
+        self.row =
+            ArchivedReading { arrived_ms: self.now_ms(), id: 2, message: Some(tag), ..self.row.clone() };
+        self.stores(RowChange::Recorded);
+    }
+
+    /// Evaluates a rule after `wait_ms`. The last reading may be found as an excursion.
+    fn finds(&mut self, wait_ms: u64, is_decided: bool, is_found: bool) {
+        self.builder.wait_ms(wait_ms);
+        let rule = WatchRule { filter: "lab/#".to_owned(), for_s: 0, created_ms: 0 };
+        let arrivals = self.row.arrived_ms..=self.row.arrived_ms;
+        let excursion = ReportedExcursion { rule: rule.clone(), topic: "lab/a".to_owned(), arrivals };
+        let current = Vec::from_iter(is_found.then_some(excursion));
+        let findings = ValueFindings { rules: vec![rule], is_decided, current, past: Vec::new() };
+        self.record(ArchiveEvent::Values { node: NODE, findings });
     }
 
     fn ends(&mut self) {
@@ -218,5 +245,43 @@ fn at_the_end_the_copy_is_complete_and_has_answered() {
         }
         run.ends();
         assert_eq!(run.builder.violates(ARCHIVE_RECOVERS), problem.is_some() || !has_export);
+    }
+}
+
+#[test]
+fn after_the_deadline_no_finding_contradicts_the_value() {
+    for (is_bad, wait_ms, is_decided, is_found, is_wrong) in [
+        (true, 61_000, true, true, false),
+        (true, 61_000, true, false, true),
+        (true, 61_000, false, false, false),
+        (true, 50_000, true, false, false),
+        (false, 81_000, true, false, false),
+        (false, 81_000, false, true, true),
+        (false, 70_000, true, true, false),
+    ] {
+        let mut run = ArchiveRun::new(None);
+        run.finds(0, true, false);
+        if is_bad {
+            run.publishes_bad_value();
+        }
+        run.finds(wait_ms, is_decided, is_found);
+        run.ends();
+        assert_eq!(run.builder.violates(VALUES_ARE_WATCHED), is_wrong, "{is_bad} {wait_ms} {is_found}");
+    }
+}
+
+#[test]
+fn a_short_excursion_is_reported_and_the_holder_is_decided_at_the_end() {
+    for (is_found, is_decided) in [(true, true), (false, true), (true, false)] {
+        let mut run = ArchiveRun::new(None);
+        run.finds(0, true, false);
+        run.builder.wait_ms(1_000);
+        run.publishes_bad_value();
+        run.finds(5_000, true, is_found);
+        run.builder.says(run.row.message.unwrap().publisher, "lab/a", QOS1);
+        run.builder.push(EventKind::Healed);
+        run.finds(65_000, is_decided, false);
+        run.ends();
+        assert_eq!(run.builder.violates(VALUES_ARE_WATCHED), !(is_found && is_decided));
     }
 }

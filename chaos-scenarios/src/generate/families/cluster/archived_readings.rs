@@ -20,8 +20,11 @@ const SLOW_REPAIR_MS: u64 = 120_000;
 
 fn make(seed: u64) -> Scenario {
     // The cluster campaign avoids the seeds that run a single node.
-    let mut builder =
-        if seed % 6 == 5 { ScenarioBuilder::new(FAMILY.name, seed) } else { small_cluster(seed) };
+    let mut builder = if seed % 6 == 5 {
+        ScenarioBuilder::new(FAMILY.name, seed)
+    } else {
+        small_cluster(FAMILY.name, seed)
+    };
     let safety_ms = builder.ms(6_500, 8_500);
     builder.scenario.phases.safety_ms = safety_ms;
     add_sensors(&mut builder, safety_ms);
@@ -36,8 +39,8 @@ fn make(seed: u64) -> Scenario {
 }
 
 /// A cluster of three to five nodes, whose clocks agree.
-fn small_cluster(seed: u64) -> ScenarioBuilder {
-    let mut builder = ScenarioBuilder::in_cluster(FAMILY.name, seed);
+pub(super) fn small_cluster(name: &str, seed: u64) -> ScenarioBuilder {
+    let mut builder = ScenarioBuilder::in_cluster(name, seed);
     let template =
         NodeSpec { wall_ms: NodeSpec::default().wall_ms, ..builder.scenario.topology.nodes[0].clone() };
     builder.nodes = (1..=*builder.rng.pick(&[3, 3, 3, 3, 3, 4, 4, 5])).map(NodeId).collect();
