@@ -29,7 +29,7 @@ impl Testbed {
         match self.config.schedule {
             NodeScheduling::Stepwise => self.deliver_frames(),
             NodeScheduling::Batched | NodeScheduling::Shuffled => {
-                self.run_batches(!self.config.defers_timers);
+                self.run_batches(!self.config.defers_timers, &|| false);
             }
         }
     }
@@ -47,11 +47,16 @@ impl Testbed {
             }
             return;
         }
-        self.run_batches(true);
-        while self.now < end {
+        self.advance_until(end, &|| false);
+    }
+
+    /// Runs the nodes in batches until `end`, or up to the turn after which `is_done` holds.
+    pub fn advance_until(&mut self, end: Instant, is_done: &dyn Fn() -> bool) {
+        self.run_batches(true, is_done);
+        while self.now < end && !is_done() {
             let deadlines = self.hosts.iter().filter_map(|host| host.node.as_ref()?.deadline());
             self.now = deadlines.map(|(at, _)| at).fold(end, Instant::min);
-            self.run_batches(true);
+            self.run_batches(true, is_done);
         }
     }
 
@@ -67,11 +72,14 @@ impl Testbed {
         self.settle();
     }
 
-    fn run_batches(&mut self, fires_timers: bool) {
+    fn run_batches(&mut self, fires_timers: bool, is_done: &dyn Fn() -> bool) {
         let (hosts, is_shuffled) = (self.hosts.len(), self.config.schedule == NodeScheduling::Shuffled);
         let mut first = 0;
         self.deliver_frames();
         for _ in 0..TURNS_MAX {
+            if is_done() {
+                return;
+            }
             if is_shuffled {
                 first = self.rng.below(hosts as u64) as usize;
             }

@@ -14,6 +14,7 @@ use super::queue::TOLERANCE_MS;
 use super::quota::{self, QuotaKind};
 use super::script::{LOW_SUBSCRIPTIONS_MAX, PayloadPadding, Request, Script, ScriptOperation};
 use super::sessions::{ArchitectureDifferences, ModelSessions, shared_filter};
+use super::transitions::{Operator, Transition, WINDOW};
 use crate::check::fault_free::testbed::{self, ConnectionEvent, RESTART_MAX};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
@@ -32,6 +33,9 @@ const STATES_MAX: usize = 256;
 /// A gateway reports acknowledgements within this time. Only then do they free room in a queue.
 const PROGRESS_MS: u64 = 150;
 
+/// The time by which a transition may delay a round.
+const TRANSITION_DELAY_MS: u64 = 200;
+
 /// The reason why a script did not run to its end.
 #[derive(Debug)]
 pub(super) enum StopReason {
@@ -42,7 +46,10 @@ pub(super) enum StopReason {
 
 pub(super) struct ScriptDriver<'a> {
     architecture: Architecture,
+    /// The number of nodes that have clients.
     nodes: usize,
+    /// Exists from the first transition on.
+    operator: Option<Operator>,
     quota: Option<QuotaKind>,
     testbed: Testbed,
     states: Vec<ReferenceModel>,
@@ -97,7 +104,8 @@ impl<'a> ScriptDriver<'a> {
         let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
         let mut driver = ScriptDriver {
             architecture,
-            nodes: testbed.running().len(),
+            nodes: testbed.running().len() - usize::from(deployment.has_spare),
+            operator: None,
             quota,
             testbed,
             states,
@@ -134,6 +142,7 @@ impl<'a> ScriptDriver<'a> {
             }
             ScriptOperation::Wait { millis } => self.wait(*millis, 0),
             ScriptOperation::Restart { node } => self.restart(*node),
+            ScriptOperation::Transitions(transitions) => self.begin_transitions(transitions),
         }
     }
 
@@ -335,6 +344,23 @@ impl<'a> ScriptDriver<'a> {
     /// Waits for at least `millis`, and until no will or session expiry is due within the next
     /// `clear_ms` or so near that a timer may or may not have fired.
     fn wait(&mut self, millis: u64, clear_ms: u64) -> Result<(), StopReason> {
+        self.pass_time(millis, clear_ms)?;
+        self.finish()?;
+        // The rounds can take time too.
+        if self.clear_at_ms(0, clear_ms) > self.testbed.now.as_millis() {
+            self.wait(0, clear_ms)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn pass_time(&mut self, millis: u64, clear_ms: u64) -> Result<(), StopReason> {
+        let end_ms = self.clear_at_ms(millis, clear_ms);
+        self.testbed.advance_to(Instant::from_millis(end_ms));
+        self.update(|model, choices| model.sessions.advance_to(end_ms, choices))
+    }
+
+    fn clear_at_ms(&self, millis: u64, clear_ms: u64) -> u64 {
         let mut deadlines: Vec<u64> = self.states[0].sessions.deadlines_ms().collect();
         deadlines.sort_unstable();
         let mut end_ms = self.testbed.now.as_millis() + millis;
@@ -343,13 +369,26 @@ impl<'a> ScriptDriver<'a> {
                 end_ms = end_ms.max(at_ms + TOLERANCE_MS);
             }
         }
-        self.testbed.advance_to(Instant::from_millis(end_ms));
-        self.update(|model, choices| model.sessions.advance_to(end_ms, choices))?;
-        self.finish()
+        end_ms
+    }
+
+    fn begin_transitions(&mut self, transitions: &[Transition]) -> Result<(), StopReason> {
+        self.wait(0, transitions.len() as u64 * WINDOW.as_millis() as u64 + TRANSITION_DELAY_MS)?;
+        for transition in transitions {
+            let line = format!("{} {transition:?}", seconds(self.testbed.now));
+            self.transcript.iter_mut().for_each(|lines| lines.push(line.clone()));
+            let spare = self.nodes as u32 + 1;
+            self.operator.get_or_insert_with(|| Operator::new(spare)).begin(&mut self.testbed, *transition);
+        }
+        let now_ms = self.testbed.now.as_millis();
+        self.update(|model, choices| model.sessions.advance_to(now_ms, choices))
     }
 
     fn restart(&mut self, node: Option<usize>) -> Result<(), StopReason> {
-        let count = self.nodes;
+        if self.operator.as_ref().is_some_and(|operator| operator.is_spare_absent(&self.testbed)) {
+            return Ok(());
+        }
+        let count = self.testbed.running().len();
         let nodes: Vec<usize> = node.map_or_else(|| (0..count).collect(), |node| vec![node % count]);
         while let Some((&conn, _)) = self.clients.iter().find(|(_, client)| nodes.contains(&client.node)) {
             self.close(conn)?;
@@ -366,6 +405,11 @@ impl<'a> ScriptDriver<'a> {
     /// Runs rounds until no client has a reply left.
     fn finish(&mut self) -> Result<(), StopReason> {
         loop {
+            if let Some(operator) = &mut self.operator {
+                self.testbed.settle();
+                operator.reap(&mut self.testbed);
+                self.pass_time(TRANSITION_DELAY_MS, TRANSITION_DELAY_MS)?;
+            }
             let mut observations = testbed::observe(&mut self.testbed);
             self.inspector.iter_mut().for_each(|it| it.begin_round(&self.testbed, &mut self.states));
             self.receive(&mut observations)?;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `script` | generates and shrinks operations |
 //! | `quota` | the low limit that a script reaches |
+//! | `transitions` | the operator's harmless actions, in the middle of which clients act |
 //! | `driver`, `client` | run the operations on the broker and the model |
 //! | `model`, `sessions`, `queue` | the model |
 //! | `journal`, `requests`, `cause` | explain a mismatch |
@@ -21,6 +22,7 @@ mod quota;
 mod requests;
 mod script;
 mod sessions;
+mod transitions;
 
 use super::CheckReport;
 use cause::MismatchInspector;
@@ -47,7 +49,10 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Che
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
     let has_quota = seed % 2 == 1 && !matches!(architecture, Architecture::Federated(_));
-    let tree = script::script(has_quota).new_tree(&mut runner).expect("the strategy rejects no value");
+    let has_transitions = seed / 2 % 4 == 1 && matches!(architecture, Architecture::Ownership { .. });
+    let tree = script::script(has_quota, has_transitions)
+        .new_tree(&mut runner)
+        .expect("the strategy rejects no value");
     let mut script = tree.current();
     if let Some(original) = run(&script, None) {
         // A smaller script can fail for an unrelated reason, which is not the failure of this seed.
@@ -138,5 +143,6 @@ fn step_names(operation: &ScriptOperation) -> Vec<&'static str> {
         ScriptOperation::End { .. } => vec!["disconnect"],
         ScriptOperation::Wait { .. } => vec!["wait"],
         ScriptOperation::Restart { .. } => vec!["restart"],
+        ScriptOperation::Transitions(_) => vec!["transition"],
     }
 }

@@ -5,6 +5,7 @@
 
 use super::quota::{QuotaKind, quota};
 use super::sessions::shared_filter;
+use super::transitions::{Transition, transition};
 use broker_core::TopicName;
 use broker_core::codec::packet::{
     Connect, ConnectProperties, PayloadFormat, Publish, PublishExtras, PublishProperties, QoS,
@@ -17,7 +18,7 @@ use proptest::bool::weighted;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
-use proptest::sample::select;
+use proptest::sample::{Index, select};
 use std::num::{NonZeroU16, NonZeroU32};
 
 /// The quota of subscriptions in the scripts that reach it.
@@ -88,6 +89,8 @@ pub(super) struct NodeSettings {
     pub(super) limits: Limits,
     /// Lowers one of `limits`.
     pub(super) quota: Option<QuotaKind>,
+    /// Whether the last node has no clients, so that transitions can stop it.
+    pub(super) has_spare: bool,
 }
 
 /// `client` is an index into the open connections, modulo their number.
@@ -116,6 +119,8 @@ pub(super) enum ScriptOperation {
     Restart {
         node: Option<usize>,
     },
+    /// Starts each transition inside the previous one. The next operation begins inside the last.
+    Transitions(Vec<Transition>),
 }
 
 #[derive(Clone, Debug)]
@@ -175,13 +180,19 @@ pub(super) enum ConnectionEnd {
     SharedNoLocal,
 }
 
-pub(super) fn script(has_quota: bool) -> impl Strategy<Value = Script> {
+pub(super) fn script(has_quota: bool, has_transitions: bool) -> impl Strategy<Value = Script> {
     // Half of the scripts have no shared subscriptions. Their choice of a member multiplies the model's
     // states, so scripts with them must keep bursts short.
     let operations = |shared| (vec(connect(), 0..4), vec(operation(shared), 0..90));
-    (deployment(), quota(), prop_oneof![operations(false), operations(true)]).prop_map(
-        move |(mut deployment, quota, (first, rest))| {
+    let transitions = vec((any::<Index>(), vec(transition(), 1..3)), 0..if has_transitions { 40 } else { 1 });
+    (deployment(), quota(), prop_oneof![operations(false), operations(true)], transitions).prop_map(
+        move |(mut deployment, quota, (first, rest), transitions)| {
             let mut operations = [first, rest].concat();
+            deployment.has_spare = has_transitions;
+            for (place, transitions) in transitions {
+                operations
+                    .insert(place.index(operations.len() + 1), ScriptOperation::Transitions(transitions));
+            }
             if has_quota {
                 deployment.quota = Some(quota);
                 deployment.shards = if quota.is_per_shard() { 1 } else { deployment.shards };
@@ -240,7 +251,10 @@ impl QuotaKind {
             ScriptOperation::End { how: ConnectionEnd::Disconnect { session_expiry_s, .. }, .. } => {
                 *session_expiry_s = session_expiry_s.filter(|expiry_s| *expiry_s > 0);
             }
-            ScriptOperation::End { .. } | ScriptOperation::Wait { .. } | ScriptOperation::Restart { .. } => {}
+            ScriptOperation::End { .. }
+            | ScriptOperation::Wait { .. }
+            | ScriptOperation::Restart { .. }
+            | ScriptOperation::Transitions(_) => {}
         }
     }
 }
@@ -282,7 +296,14 @@ fn deployment() -> impl Strategy<Value = NodeSettings> {
             }
         });
     (select(&[3_usize, 3, 4][..]), select(&[2_u16, 3, 5][..]), any::<bool>(), limits).prop_map(
-        |(nodes, shards, snapshots, limits)| NodeSettings { nodes, shards, snapshots, limits, quota: None },
+        |(nodes, shards, snapshots, limits)| NodeSettings {
+            nodes,
+            shards,
+            snapshots,
+            limits,
+            quota: None,
+            has_spare: false,
+        },
     )
 }
 
