@@ -14,6 +14,7 @@ mod full_disks;
 mod merge;
 mod pairs;
 mod regressions;
+mod reserved_names;
 mod scenario_files;
 mod sweep;
 mod turmoil;
