@@ -130,6 +130,8 @@ impl FeatureLevel {
     /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
     /// delivered unless it is refused.
     pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
+    /// A clean session takes no chunk of a migrating one.
+    pub(crate) const CLEAN_START_ENDS_MIGRATION: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// The lowest feature level at which a node serves clients, and which its peers must support.
     pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::SIXTH;

@@ -10,7 +10,7 @@ use super::migration_state::{
 use crate::api::Output;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::gateway::{ClientIntent, Gateway};
 use crate::replication::Receipt;
@@ -21,6 +21,8 @@ use std::collections::{BTreeSet, VecDeque};
 /// How long a CONNECT waits for an unresponsive peer. Session state held by that peer is migrated
 /// later.
 const PEER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a CONNECT waits for a peer that first has to finish another move of the session.
+const BUSY_PEER_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a CONNECT waits for the peers to confirm their routes. Older versions never confirm.
 const ROUTE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before a migration that was declined for lack of disk space is requested again.
@@ -124,20 +126,30 @@ impl FederatedNode {
         number: u64,
         client_id: ByteString,
         answer: MigrationResponse,
+        now: Instant,
     ) {
         let key = (peer, client_id);
         if self.migrations.remote_sessions.get(&key).is_none_or(|known| known.asked != Some(number)) {
             return;
         }
+        let refusal = match answer {
+            MigrationResponse::Busy => return self.extend_wait(number, now + BUSY_PEER_TIMEOUT),
+            MigrationResponse::Nothing => None,
+            MigrationResponse::Stranger => Some(ReasonCode::NotAuthorized),
+            MigrationResponse::Stays => Some(ReasonCode::ServerUnavailable),
+        };
         self.migrations.remote_sessions.remove(&key);
         self.on_moved(peer, number);
         if let Some(connect) = self.migrations.pending_connects.update(number) {
             connect.waits_for.remove(&peer);
-            connect.refused = connect.refused.or(match answer {
-                MigrationResponse::Nothing => None,
-                MigrationResponse::Stranger => Some(ReasonCode::NotAuthorized),
-                MigrationResponse::Stays => Some(ReasonCode::ServerUnavailable),
-            });
+            connect.refused = connect.refused.or(refusal);
+        }
+    }
+
+    /// Lets the CONNECT of request `number` wait for its peers at least `until` then.
+    fn extend_wait(&mut self, number: u64, until: Instant) {
+        if let Some(connect) = self.migrations.pending_connects.update(number) {
+            connect.until = connect.until.max(until);
         }
     }
 
@@ -155,9 +167,7 @@ impl FederatedNode {
         let Some(claim) = known.map(|known| known.claim.clone()) else {
             return send_frame(peer, &Frame::Cancel { number }, gateway);
         };
-        if let Some(connect) = self.migrations.pending_connects.update(number) {
-            connect.until = gateway.now() + PEER_RESPONSE_TIMEOUT;
-        }
+        self.extend_wait(number, gateway.now() + PEER_RESPONSE_TIMEOUT);
         if let Some(inbound) = self.migrations.inbound.update((peer, number)) {
             return inbound.chunks.push_back(session_chunk);
         }
@@ -216,7 +226,7 @@ impl FederatedNode {
                 // The chunk is committed here. An earlier acknowledgement could lose it, because the holder
                 // deletes it.
                 send_frame(peer, &Frame::ChunkAck { number }, gateway);
-                let session = self.local.shard_state().session_of(&inbound.client_id);
+                let session = self.local.shard_state().session_of(&inbound.client_id).filter(|it| it.durable);
                 if let Some((local_filters, session)) = self.local_filters.as_mut().zip(session) {
                     for (filter, _) in &session_chunk.moved.subscriptions {
                         local_filters.begin(&inbound.client_id, session.session_id, filter);

@@ -30,22 +30,36 @@ impl FederatedNode {
         request: MigrationRequest,
         gateway: &mut Gateway,
     ) {
+        if self.is_busy_with(&request.client_id, gateway) && self.links[&peer].supports_pauses {
+            let (number, client_id, answer) =
+                (request.number, request.client_id.clone(), MigrationResponse::Busy);
+            send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
+        }
+        self.try_migration(peer, request, gateway);
+    }
+
+    /// Whether the session of `client_id` is being connected or transferred right now.
+    fn is_busy_with(&self, client_id: &ByteString, gateway: &Gateway) -> bool {
+        let is_connecting = self.migrations.pending_connects.of_client(client_id).next().is_some();
+        (!is_connecting && gateway.conns.has_attaching(client_id))
+            || self.migrations.outbound.of_client(client_id).any(|(_, one)| one.is_sending())
+            || self.pauses.is_for_client(client_id)
+            || self.is_migrating_in(client_id)
+    }
+
+    /// Answers `request`, starts its migration, or defers it.
+    fn try_migration(&mut self, peer: NodeId, request: MigrationRequest, gateway: &mut Gateway) {
         // Refuse another user at once. The session may move meanwhile, to a node that has already answered.
         if self.local.shard_state().conflicting_owner(&request.client_id, &request.claim).is_some() {
             let (number, client_id, answer) =
                 (request.number, request.client_id, MigrationResponse::Stranger);
             return send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
         }
-        let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
-        let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
-        let is_sending =
-            self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.is_sending());
-        let is_switching = self.pauses.is_for_client(&request.client_id);
-        if is_attaching || is_sending || is_switching || self.is_migrating_in(&request.client_id) {
-            // The session is being connected or transferred right now, so retry the request later.
+        if self.is_busy_with(&request.client_id, gateway) {
             return self.migrations.deferred_requests.push((peer, request));
         }
         let MigrationRequest { number, client_id, claim, clean, late } = request;
+        let is_connecting = self.migrations.pending_connects.of_client(&client_id).next().is_some();
         let state = self.local.shard_state();
         let answer = if self.has_later(peer, &client_id, late, gateway) {
             Some(MigrationResponse::Stays)
@@ -121,7 +135,7 @@ impl FederatedNode {
     /// Retries the deferred migration requests.
     pub(super) fn retry_deferred_requests(&mut self, gateway: &mut Gateway) {
         for (peer, request) in std::mem::take(&mut self.migrations.deferred_requests) {
-            self.on_migration_request(peer, request, gateway);
+            self.try_migration(peer, request, gateway);
         }
     }
 

@@ -34,6 +34,8 @@ pub(super) enum MigrationResponse {
     Stranger,
     /// The session stays, because the client has a newer connection to the responding node.
     Stays,
+    /// The answer follows once the session has finished another move. Only peers that support pauses get this.
+    Busy,
 }
 
 /// One chunk of a migrating session.

@@ -347,7 +347,7 @@ impl FederatedNode {
             }
             Frame::SessionRequest(request) => self.on_migration_request(peer, request, gateway),
             Frame::SessionResponse { number, client_id, answer } => {
-                self.on_answer(peer, number, client_id, answer);
+                self.on_answer(peer, number, client_id, answer, gateway.now());
             }
             Frame::Chunk { number, client_id, session_chunk } => {
                 self.on_chunk(peer, number, client_id, session_chunk, gateway);

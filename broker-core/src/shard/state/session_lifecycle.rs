@@ -306,6 +306,10 @@ impl SessionLifecycle<'_> {
         let existing = self.sessions.find(client_id);
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
         let Some(record) = self.sessions.get_mut(session) else { return ApplyResult::Fenced };
+        // A clean start has overtaken the chunk, and has discarded its session.
+        if !record.durable && level >= FeatureLevel::CLEAN_START_ENDS_MIGRATION {
+            return ApplyResult::Fenced;
+        }
         // The session may remain from an interrupted migration, with an expiry time computed before the
         // client's last connection. Extend it.
         if level >= FeatureLevel::LOSSLESS_MIGRATION {
