@@ -28,8 +28,8 @@ struct PushCursor {
     /// Whether the gateway waits for `StreamFlushed`, which confirms that all sendable items have been
     /// pushed.
     owes_flush: bool,
-    /// The time at which the session connected, if this shard had not applied the attach then. Cleared
-    /// when the buffered QoS 0 messages are sent.
+    /// The time at which the session connected, if this shard had not applied the attach then, or had to recall the
+    /// previous connection. Cleared when the buffered QoS 0 messages are sent.
     waiting_since: Option<Instant>,
 }
 
@@ -149,7 +149,8 @@ impl PushCursors {
         // The push may have stopped early, at a message that must first be read from disk.
         let is_flushed = next >= end.min(session_state.queue.tail()) && std::mem::take(&mut feed.owes_flush);
         buffer.flush(session, to, feed.waiting_since, cx);
-        feed.waiting_since = feed.waiting_since.filter(|_| buffer.must_buffer(session.session_id));
+        feed.waiting_since =
+            buffer.must_buffer(session.session_id).then(|| feed.waiting_since.unwrap_or(cx.clock.now));
         if is_flushed {
             cx.out.push(OutgoingFrame { to, frame: Frame::StreamFlushed { shard, session } });
         }
