@@ -124,9 +124,9 @@ pub(super) const RESUMED_SUBSCRIPTIONS_ACTIVE: Checker = Checker {
 
 /// Exemptions:
 /// - The exemptions of `NoAcknowledgedLoss` (checker 1).
-/// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time no node, link or leader
-///   was unstable and neither client had a fault or a half-open connection: QoS 0 is never resent. Outside the
-///   simulator and in a federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
+/// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time each shard kept its leader
+///   and its quorum, both clients' nodes reached the leaders, and neither client had a fault or a half-open
+///   connection: QoS 0 is never resent. Outside the simulator and in a federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
 ///   That time lasts until 2 s after the answers to the publisher's earlier SUBSCRIBE and UNSUBSCRIBE.
 /// - A QoS 0 message that followed malformed bytes, was refused, was sent twice, may have expired before the
 ///   run ended, has a recorded drop reason, or whose publisher or subscriber may have lacked the permission.
@@ -390,7 +390,10 @@ fn missed(
         }
         for lifetime in &model.lifetimes {
             let Some(conn) = model.conn_before(lifetime, first.index) else { continue };
-            if !stays(model, conn, sent_at) || !reachable(model, message, conn) {
+            if !stays(model, conn, sent_at)
+                || !reachable(model, message, conn)
+                || !has_stable_path(model, &stability, conn, sent_at)
+            {
                 continue;
             }
             let subs = model.subs_of(lifetime.no);
@@ -490,7 +493,19 @@ fn has_client_fault(model: &Model<'_>, conn: &Conn<'_>, sent_at: Instant) -> boo
         || model.faults.half_open(conn.client, conn.opened_at, until)
 }
 
-/// Whether a message must reach its subscribers: no fault affected the nodes or the publisher around its
+/// Whether a message that was sent at `sent_at` could travel between the node of `conn` and the leaders.
+fn has_stable_path(
+    model: &Model<'_>,
+    stability: &UnstablePeriods,
+    conn: &Conn<'_>,
+    sent_at: Instant,
+) -> bool {
+    let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
+    (has_ordered_topics(model) && stability.holds_for(model, conn.node, sent_at, until))
+        || model.faults.calm(from, until)
+}
+
+/// Whether a message must reach its subscribers: no fault affected the publisher or its path around its
 /// publish, and it was not refused, forbidden or possibly expired.
 fn is_deliverable(
     model: &Model<'_>,
@@ -499,10 +514,8 @@ fn is_deliverable(
     publisher: &Conn<'_>,
     sent_at: Instant,
 ) -> bool {
-    let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
-    let is_stable = stability.holds(sent_at, until) && has_ordered_topics(model);
     is_judged!(model, "publishes",
-        !is_stable && !model.faults.calm(from, until) => "a node, a link or a leader was unstable",
+        !has_stable_path(model, stability, publisher, sent_at) => "a node, a link or a leader was unstable",
         has_client_fault(model, publisher, sent_at) => "a fault affected the publisher",
         model.may_have_expired(message, model.faults.last_at) => "the message may expire",
         message.refused.is_some() || model.may(publisher, Action::Publish, &message.topic) != Some(true)

@@ -17,7 +17,7 @@ use sim::history::{EventKind, Packet};
 ///   messages that may have been sent on another connection of the client. Their expiry interval must still
 ///   not grow, nor shrink too much.
 /// - The interval may shrink by the time since the message was first sent (for a will message: since its
-///   CONNECT), plus 2 s and twice the clock error of the whole run.
+///   CONNECT), plus 2 s and twice the clock error up to the delivery.
 /// - The waiting time of a delivery to a recording subscription, whose messages do not expire.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,

@@ -369,8 +369,12 @@ impl<'a> FaultTimeline<'a> {
 
     /// By how much the nodes' clocks may be wrong over the whole run, plus the length of all pauses.
     pub fn clock_slack(&self) -> Duration {
-        self.clock_errors.with_wall_clocks(self.last_at)
-            + self.clock_errors.paused(Instant::ZERO, self.last_at)
+        self.clock_slack_until(self.last_at)
+    }
+
+    /// Like [`Self::clock_slack`], without the faults that begin after `at`.
+    pub(crate) fn clock_slack_until(&self, at: Instant) -> Duration {
+        self.clock_errors.with_wall_clocks(at) + self.clock_errors.paused(Instant::ZERO, at)
     }
 
     /// By how much the broker may misjudge the time between `from` and `until`, plus the length of the

@@ -74,7 +74,7 @@ impl Model<'_> {
         let sent_at = self.at(message.first().index);
         let error = match self.faults.has_single_session_store() && self.scenario.bridge_count() == 0 {
             true => self.faults.clock_skew_between(sent_at, at),
-            false => self.faults.clock_slack(),
+            false => self.faults.clock_slack_until(at),
         };
         at.saturating_since(sent_at) + self.faults.corrected_downtime(sent_at, at) + error * 2 + EXPIRY_MARGIN
     }

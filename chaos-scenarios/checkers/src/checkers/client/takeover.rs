@@ -31,7 +31,8 @@ pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
 /// Exemptions:
 /// - Concurrent connects: the older connection had no CONNACK yet when the newer one sent CONNECT.
 /// - In the `ownership` architecture, requests and messages sent before all shards had learned of the
-///   takeover, but **never more than 10.5 s after the new CONNACK**. Time in which any node is paused, or
+///   takeover. In the simulator, that takes a few commits in which the old node can reach the leaders. It is
+///   **never more than 10.5 s after the new CONNACK**. Time in which any node is paused, or
 ///   that a slow clock loses, adds to the 10.5 s.
 /// - In federated architectures, requests and messages sent before all nodes had learned of the takeover,
 ///   however long that takes.
@@ -135,9 +136,9 @@ fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
 
 /// The time from which the old connection must be fenced, after a takeover at `taken_at`. At first only the
 /// session's shard knows of the takeover, so this is when the old gateway is told or loses its lease.
-fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
-    let told_at = model.faults.caught_up_at(taken_at);
-    told_at.into_iter().chain(lease_end(model, taken_at)).min()
+fn fenced_at(model: &Model<'_>, old: &Conn<'_>, taken_at: Instant) -> Option<Instant> {
+    let told_at = [model.faults.caught_up_at(taken_at), model.announced_at(old.node, taken_at)];
+    told_at.into_iter().flatten().chain(lease_end(model, taken_at)).min()
 }
 
 /// Finds a connection that is still open when its gateway's lease has ended after a takeover.
@@ -186,7 +187,7 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
 
 fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
-    let fenced_at = fenced_at(model, model.at(taken)).unwrap_or(NEVER);
+    let fenced_at = fenced_at(model, old, model.at(taken)).unwrap_or(NEVER);
     let later: Vec<RecordIndex> = old.indexes.iter().copied().filter(|index| *index > taken).collect();
     for &index in &later {
         let (EventKind::Received { packet, .. } | EventKind::Ignored { packet, .. }) =

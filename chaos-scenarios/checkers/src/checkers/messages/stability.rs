@@ -1,6 +1,6 @@
 //! Finds the periods in which leaders, links and nodes were stable, so that even QoS 0 messages must arrive.
 
-use crate::model::availability::DRAIN_TIMEOUT;
+use crate::model::availability::{DRAIN_TIMEOUT, RequiredShards, before};
 use crate::model::{FaultWindow, Model};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -82,6 +82,33 @@ impl UnstablePeriods {
     pub(in crate::checkers) fn holds(&self, from: Instant, until: Instant) -> bool {
         !self.unstable.iter().any(|(begin, end)| *begin <= until && from <= *end)
     }
+
+    /// Like [`Self::holds`], for the messages between `gateway` and the leaders. The faults of other nodes and links
+    /// do not count while each shard keeps its leader and its quorum.
+    pub(in crate::checkers) fn holds_for(
+        &self,
+        model: &Model<'_>,
+        gateway: NodeId,
+        from: Instant,
+        until: Instant,
+    ) -> bool {
+        if self.holds(from, until) {
+            return true;
+        }
+        let Some(availability) = model.availability().filter(|_| is_fast_enough(model, 0)) else {
+            return false;
+        };
+        let from = before(from, AFTER_CHANGE);
+        let is_buggified =
+            |it: &FaultWindow<'_>| matches!(it.kind, FaultKind::Buggify { .. }) && it.overlaps(from, until);
+        model.scenario.has_leaders()
+            && availability
+                .outages(gateway, RequiredShards::All, from)
+                .iter()
+                .all(|(begin, _)| until < *begin)
+            && availability.shards.iter().all(|shard| shard.term_at(from) == shard.term_at(until))
+            && !model.faults.windows.iter().any(is_buggified)
+    }
 }
 
 /// The time by which a leadership transfer that began at `at` has ended, if no member or link was too slow
@@ -97,6 +124,7 @@ fn lossless_until(model: &Model<'_>, at: Instant) -> Option<Instant> {
 fn is_harmless(model: &Model<'_>, window: &FaultWindow<'_>) -> bool {
     match *window.kind {
         FaultKind::WallJump { .. }
+        | FaultKind::Backup { .. }
         | FaultKind::Buggify { point: BuggifyPoint::EarlyLeadershipTransfer, .. } => true,
         FaultKind::PeerLatency { from, to, .. } => {
             let overlapping = model

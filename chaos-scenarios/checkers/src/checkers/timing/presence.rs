@@ -21,7 +21,8 @@ use std::collections::BTreeMap;
 ///   first delivery, because that can delay the report of the loss. Crashes, stops and isolation for more
 ///   than a lease do not count.
 /// - A retained message may suppress a will message even if it was published up to 7 s before the will's
-///   connection was last known to work, or before an impairment at that time began.
+///   connection was last known to work, or before an impairment at that time began. The clock error since that
+///   retained message counts too.
 pub(in crate::checkers) const NO_STALE_WILL: Checker = Checker {
     number: 78,
     name: "NoStaleWill",
@@ -209,10 +210,10 @@ fn wrongly_superseded(
     model.cases.judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
-    let slack = model.faults.clock_slack_between(Instant::ZERO, model.at(index));
-    let earliest = before(before(healthy_until, LIVENESS_AGE).max(model.at(will.first().index)), slack);
+    let earliest = before(healthy_until, LIVENESS_AGE).max(model.at(will.first().index));
     let is_newer = |write: &RetainedWrite| {
-        write.first() < index && write.acknowledged.is_none_or(|done| model.at(done) >= earliest)
+        let skew = model.faults.clock_skew_between(model.at(write.first()), model.at(index));
+        write.first() < index && write.acknowledged.is_none_or(|done| model.at(done) + skew >= earliest)
     };
     (!rival_writes(model, will).any(is_newer)).then(|| {
         let what = format!(

@@ -112,11 +112,11 @@ impl ClockErrors {
         self.corrections.iter().filter(|(at, _)| *at <= until).map(|(_, step)| *step).sum()
     }
 
-    /// The total length of the pauses that overlap an interval. A paused node acts late, although its clock
+    /// The total length of the pauses that overlap an interval, from its start on. A paused node acts late, although its clock
     /// keeps running.
     pub(super) fn paused(&self, from: Instant, until: Instant) -> Duration {
         let pauses = self.pauses.iter().filter(|(begin, end)| *begin <= until && from <= *end);
-        pauses.map(|(begin, end)| end.saturating_since(*begin)).sum()
+        pauses.map(|(begin, end)| end.saturating_since(from.max(*begin))).sum()
     }
 }
 
