@@ -208,21 +208,26 @@ impl<'a> Recipient<'a> {
         let (creditor, ..) =
             receivers.find(|(_, it, _)| !it.forbidden.contains(topic)).ok_or(LossExemption::Forbidden)?;
         let mut exceptions = self.subscriptions.iter().filter_map(|(_, consumer, subscription)| {
-            self.exception_of(consumer, reading.qos.min(subscription.qos), reading, topic)
+            self.exception_of(consumer, subscription, reading, topic)
         });
         let full = self.may_be_full.then_some(LossExemption::QueueFull);
         reading.exception.or_else(|| exceptions.next()).or(full).map_or(Ok(*creditor), Err)
     }
 
-    /// The exception that applies if `reading` goes to `consumer` with this `qos`.
+    /// The exception that applies if `reading` goes to `consumer` through `subscription`.
     fn exception_of(
         &self,
         consumer: &SubscriberLog,
-        qos: u8,
+        subscription: &Subscription,
         reading: &Reading,
         topic: &str,
     ) -> Option<LossExemption> {
-        if qos == 0 && !(reading.queues_qos0 && consumer.is_durable) {
+        let qos = reading.qos.min(subscription.qos);
+        // A group's queue serves a member with QoS 0 only if all members have QoS 0.
+        let is_bypassed = self.group.is_some()
+            && subscription.qos == 0
+            && self.subscriptions.iter().any(|(.., it)| it.qos > 0);
+        if qos == 0 && (is_bypassed || !reading.queues_qos0 || !consumer.is_durable) {
             return Some(LossExemption::AtMostOnce);
         }
         if consumer.packet_bytes_max.is_some_and(|max| reading.bytes > max) {

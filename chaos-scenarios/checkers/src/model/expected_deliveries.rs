@@ -243,6 +243,23 @@ fn members<'m, 'a>(
         .filter(|lifetime| model.subs_of(lifetime.no).iter().any(|theirs| theirs.filter == sub.filter))
 }
 
+/// Whether the session `member` outlasts the run without its client, and may have been given a message that was
+/// published at the record `sent`. A shard notices a lost connection only after a time without faults.
+fn may_keep(model: &Model<'_>, member: &SessionLifetime<'_>, sent: RecordIndex) -> bool {
+    let last = &model.conns[member.conns.last().expect("a lifetime has a connection")];
+    let Some((_, closed_at, _)) = last.closed else { return false };
+    let is_its_end = |(index, _, event): (RecordIndex, _, &Event)| {
+        matches!(event, Event::SessionEnded { client_id, .. } if client_id == member.client_id)
+            && Some(index) > last.accepted()
+    };
+    // A refused CONNECT with Clean Start counts as a possible end, so only the broker's records can rule that out.
+    let remains = member.may_end.is_none()
+        || (model.records_all_drops() && model.is_durable(member) && !model.events().any(is_its_end));
+    remains
+        && model.lifetimes.iter().all(|later| later.previous != Some(member.no))
+        && model.faults.settles_at(closed_at).is_none_or(|noticed_at| noticed_at >= model.at(sent))
+}
+
 /// Whether `message` is an acknowledged QoS 1 or 2 publish. Will messages are excluded, because the
 /// `WillSent` checker covers them.
 pub(super) fn is_accepted(message: &Publication<'_>) -> bool {
@@ -272,6 +289,10 @@ fn debt(
         || model.granted_between(no, sub, sent, acknowledged)? == QoS::AtMostOnce
         || (sub.is_shared() && has_qos0_member(model, sub, sent))
     {
+        return None;
+    }
+    // A message in flight to a member waits for it until its session ends.
+    if sub.is_shared() && members(model, sub).any(|member| may_keep(model, member, sent)) {
         return None;
     }
     // If this member of the shared subscription may not read the message, the message waits for another

@@ -20,6 +20,7 @@ use std::ops::RangeInclusive;
 /// - A missing time, if the subscriber has a Maximum Packet Size.
 /// - After a step of a wall clock, a time may still follow the clock's earlier setting. A will may be dated early if
 ///   a node has started with a clock that was set back, because such a node keeps its old clock offset.
+///   It may be dated late by the clock error since its connection was last known to work.
 /// - Different times of a message that its publisher sent again.
 /// - A will may date from the deletion of its session, even if the connection was served later: its gateway
 ///   learns of the deletion only afterwards.
@@ -161,8 +162,11 @@ fn possible_times(
     };
     // Between two readings of its wall clock, a node follows its monotonic clock.
     let error_ms = error_ms + model.faults.clock_drift_between(Instant::ZERO, accepted_at).as_millis() as u64;
+    // A shard dates a will by its own time, which has the error of the downtime that a restarted node has measured.
+    let skew = message.will_of.map_or(Duration::ZERO, |_| model.faults.clock_skew_between(from, accepted_at));
     let range = |wall_ms: u64| {
-        (wall_ms + from.as_millis()).saturating_sub(error_ms)..=wall_ms + accepted_at.as_millis() + error_ms
+        (wall_ms + from.as_millis()).saturating_sub(error_ms)
+            ..=wall_ms + (accepted_at + skew).as_millis() + error_ms
     };
     settings.into_iter().map(range).collect()
 }

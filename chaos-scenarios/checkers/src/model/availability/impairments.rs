@@ -375,7 +375,8 @@ impl ImpairmentCollector<'_, '_> {
         }
     }
 
-    /// A replica that has fallen behind the leader's log is slow until it has installed a snapshot.
+    /// A replica that has fallen behind the leader's log is slow until it has installed a snapshot. Another
+    /// impairment restarts a transfer, so the replica may have been behind since an earlier one.
     fn read_snapshots(&mut self) {
         let mut nodes = self.model.scenario.topology.nodes.iter();
         let has_small_pieces = nodes.any(|spec| spec.groups.piece_bytes_max < SMALL_PIECE_BYTES);
@@ -394,7 +395,10 @@ impl ImpairmentCollector<'_, '_> {
             let earlier =
                 self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
             let limit = if is_hindered { Instant::ZERO } else { super::before(at, SNAPSHOT_TRANSFER) };
-            let from = earlier.map(|one| one.until).fold(limit, Instant::max);
+            let ends = Vec::from_iter(earlier.map(|one| one.until));
+            let last = ends.iter().copied().fold(limit, Instant::max);
+            let recent = ends.into_iter().filter(|end| *end + SNAPSHOT_TRANSFER > last);
+            let from = recent.fold(last, Instant::min).max(limit);
             self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, at);
         }
     }
