@@ -4,7 +4,7 @@ use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{
-    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter,
+    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
 };
 use broker_core::event::{DropReason, Event};
 use sim::history::{ClientIndex, EventKind, QoS};
@@ -25,7 +25,8 @@ use std::ops::Range;
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
 /// - A retained message is compared only with messages that were published with RETAIN, because the
-///   others do not replace it.
+///   others do not replace it. In the simulator, outside a federation and without a bridge, that does not apply with
+///   QoS 1 or 2 if the session has subscribed to the topic only once.
 /// - A message that was resent after the later one, or last sent on another connection that got no CONNACK:
 ///   the broker cannot know the order. If both were first sent on one connection, the order is still checked,
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
@@ -69,8 +70,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             let retained = OrderingKey { only_retained: true, ..all };
             // A retained message that a SUBSCRIBE asked for may be older than live messages
             // published without RETAIN. Compare it only with messages that were published with
-            // RETAIN.
+            // RETAIN, unless those came through the same subscription.
             let (key, keys) = match (delivery.retained, message.retain) {
+                (true, _) if precedes_live_messages(model, lifetime, delivery, message) => (all, &[][..]),
                 (true, _) => (retained, &[][..]),
                 (false, true) => (all, &[all, retained][..]),
                 (false, false) => (all, &[all][..]),
@@ -133,6 +135,19 @@ fn order(model: &Model<'_>) -> Option<Violation> {
         }
     }
     None
+}
+
+/// Whether the retained `message` must precede all later messages of its topic. See `docs/internals/deliver.md`.
+fn precedes_live_messages(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    delivery: &Delivery<'_>,
+    message: &Publication<'_>,
+) -> bool {
+    model.records_all_drops()
+        && delivery.publish.qos != QoS::AtMostOnce
+        && lifetime.began == SessionStart::Anew
+        && model.subs_of(lifetime.no).iter().filter(|sub| sub.matches(&message.topic)).count() == 1
 }
 
 /// Whether `message` is retained with QoS 0, and an older retained message of its topic with a higher QoS was

@@ -104,6 +104,21 @@ fn a_retained_message_behind_a_later_one_is_found() {
 }
 
 #[test]
+fn in_the_simulator_a_retained_message_precedes_the_live_ones_of_its_only_subscription() {
+    for subscriptions in [1, 2] {
+        let mut builder = HistoryBuilder::new();
+        builder.push(sim::history::EventKind::ExactTiming);
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        let old = builder.retains(alice, "t");
+        (0..subscriptions).for_each(|_| builder.subscribes(bob, "t", QOS1));
+        let live = builder.says(alice, "t", QOS1);
+        builder.takes(bob, live, 1);
+        given(&mut builder, bob, old, 2);
+        assert_eq!(builder.violates(PUBLISH_ORDER), subscriptions == 1);
+    }
+}
+
+#[test]
 fn a_retained_message_that_is_not_given_is_found() {
     for qos in [QOS1, QOS0] {
         let mut builder = HistoryBuilder::new();
