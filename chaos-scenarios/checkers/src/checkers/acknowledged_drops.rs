@@ -116,8 +116,11 @@ fn may_take<'a>(
         drops.any(|(_, reason)| *reason == DropReason::QueueFull)
     };
     let mut conns = lifetime.conns.iter().map(|it| &model.conns[it]);
+    let is_queued = sub.options.qos > QoS::AtMostOnce
+        || model.queues_qos0(message)
+        || !model.faults.has_single_session_store();
     let may_exist = conns.any(|conn| {
-        conn.expiry_s().1 > 0
+        (is_queued && conn.expiry_s().1 > 0)
             || conn.settled_at(&model.faults).is_none_or(|at| sent_at < at + UNSUBSCRIBE_DELAY)
     });
     // A federated node assigns the messages of a group directly to the queue of a member.
