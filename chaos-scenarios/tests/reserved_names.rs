@@ -64,7 +64,9 @@ fn a_run_shows_each_simulated_name_and_its_checker_judges_that_run() {
                 campaign::run(&campaign::unknown(campaign::tasks(seed, 1, Some(family))), 1, |_| {});
             CaseCounts::all(&summary.coverage).iter().any(|it| it.checker.name == checker && it.judged() > 0)
         };
-        let is_shown = |seed| format!("{:?}", trial::perform(&family.scenario(seed)).history).contains(name);
+        // Only the operator reads dead letters, so no packet has their topic.
+        let text = name.replace("$dead-letter", "DeadLetter");
+        let is_shown = |seed| format!("{:?}", trial::perform(&family.scenario(seed)).history).contains(&text);
         assert!((0..40).any(|seed| is_shown(seed) && is_judged(seed)), "{name}");
     }
 }
