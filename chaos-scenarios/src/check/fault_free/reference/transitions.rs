@@ -118,7 +118,7 @@ impl Operator {
                 );
             }
             TransitionKind::Backup => {
-                submit(testbed, AdminCommand::Backup(BackupRequest::Barrier(ShardId(0))))
+                submit(testbed, AdminCommand::Backup(BackupRequest::Barrier(ShardId(0))));
             }
         }
         let moves_leader = Cell::new(kind == TransitionKind::MoveLeader);
