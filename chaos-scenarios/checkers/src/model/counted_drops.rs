@@ -63,7 +63,10 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<DropCandidate> {
     let bridges = BridgeHistory::of(model).filter(|bridges| bridges.is_session(name));
     let expected = model.expected.iter().filter(|expected| {
         let lifetime = model.lifetime(expected.lifetime);
+        // A message that its group's queue has dropped needs no report of a member's queue.
+        let is_explained = |group: &str| model.drops.contains_key(&(Some(group), expected.tag));
         expected.missing == DeliveryStatus::Silently
+            && !expected.group.as_deref().is_some_and(is_explained)
             && (lifetime.client_id == name
                 || expected.group.as_deref() == Some(name)
                 || bridges

@@ -406,7 +406,8 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
         }
     }
 
-    /// The number of nodes that are unreachable or catching up at some time in `period`.
+    /// The number of nodes that are unreachable or catching up at some time in `period`, or have a damaged
+    /// segment. Such a node cannot send a snapshot to the replica that its quorum needs.
     fn failed_nodes(&self, period: Period) -> usize {
         let failed = self.disruptions.iter().filter_map(|(during, impact)| match impact {
             ServiceImpact::Failure(node) => {
@@ -414,7 +415,15 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
             }
             ServiceImpact::Minor | ServiceImpact::Outage | ServiceImpact::DiskSpace => None,
         });
-        failed.collect::<BTreeSet<NodeId>>().len()
+        let mut damaged = BTreeSet::new();
+        for (at, node, event) in self.model.history.events().take_while(|(at, ..)| *at <= period.until) {
+            match event {
+                Event::SegmentDamaged { file, .. } => damaged.insert((node, file)),
+                Event::SegmentRepaired { file } if at < period.from => damaged.remove(&(node, file)),
+                _ => continue,
+            };
+        }
+        failed.chain(damaged.into_iter().map(|(node, _)| node)).collect::<BTreeSet<NodeId>>().len()
     }
 
     /// The largest error of a duration that a node measures with its monotonic clock.

@@ -395,10 +395,15 @@ impl ImpairmentCollector<'_, '_> {
             let earlier =
                 self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
             let limit = if is_hindered { Instant::ZERO } else { super::before(at, SNAPSHOT_TRANSFER) };
-            let ends = Vec::from_iter(earlier.map(|one| one.until));
-            let last = ends.iter().copied().fold(limit, Instant::max);
-            let recent = ends.into_iter().filter(|end| *end + SNAPSHOT_TRANSFER > last);
-            let from = recent.fold(last, Instant::min).max(limit);
+            let mut earlier = Vec::from_iter(earlier.map(|one| (one.until, one.from)));
+            earlier.sort_unstable();
+            // Go back until a gap between two impairments was long enough for a whole transfer.
+            let (mut from, mut restarted_at) = earlier.pop().unwrap_or((limit, limit));
+            while let Some((end, begin)) = earlier.pop_if(|(end, _)| *end + SNAPSHOT_TRANSFER > restarted_at)
+            {
+                (from, restarted_at) = (end, restarted_at.min(begin));
+            }
+            let from = from.max(limit);
             self.add(ImpairmentTarget::Node(node), ImpairmentKind::Slow, from, at);
         }
     }
