@@ -307,9 +307,9 @@ fn debt(
         receivers.range(no..=queue.map_or(no, |queue| queue.last_lifetime)).next().is_some()
     };
     let excuse = || {
-        let own = model
-            .reasons(lifetime.client_id, message.tag)
-            .find(|(index, _)| !is_superseded_denial(model, message, *index));
+        let own = model.reasons(lifetime.client_id, message.tag).find(|(index, reason)| {
+            !is_superseded_denial(model, message, *index) && prevents_delivery(model, *reason)
+        });
         // The message may also have expired in the queue of the shared subscription, of another member, or of
         // a link to another node.
         let may_hold = |holder: &str| holder == lifetime.client_id || sub.is_shared() || is_node(holder);
@@ -342,6 +342,15 @@ fn debt(
         excusable,
         missing,
     })
+}
+
+/// Whether `reason` can keep an acknowledged message from a subscriber. The limits of retained messages either refuse
+/// a publish or deliver it unretained. But another node or site may refuse its copy, and an older version drops it.
+fn prevents_delivery(model: &Model<'_>, reason: DropReason) -> bool {
+    reason != DropReason::RetainedFull
+        || !model.faults.has_single_session_store()
+        || model.scenario.bridge_count() > 0
+        || model.scenario.faults.iter().any(|fault| fault.kind.upgrades_from().is_some())
 }
 
 /// Whether the record `index` denies one transmission of the acknowledged `message`, although the broker
@@ -405,7 +414,7 @@ fn any_reason(
     let counts = |client_id, reason| match reason {
         DropReason::SessionEnded => stays,
         DropReason::NotAuthorized => !may_always_read || (stays && has_reconnected(client_id)),
-        _ => true,
+        _ => prevents_delivery(model, reason),
     };
     let mut recorded = model.drops.iter().filter(|((holder, dropped), _)| {
         *dropped == message.tag && holder.is_none_or(|holder| may_queue_for_group(model, holder, sub))

@@ -278,6 +278,15 @@ fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber
 }
 
 #[test]
+fn the_limit_of_retained_messages_excuses_no_missing_delivery() {
+    let (mut builder, _, lost) = undelivered();
+    let reason = DropReason::RetainedFull;
+    builder.emits(Event::Dropped { client_id: None, topic: "t".into(), payload: lost.payload(0), reason });
+    builder.ends();
+    assert_eq!(builder.reported_message(NO_SILENT_DROP), Some(lost));
+}
+
+#[test]
 fn a_durable_queue_outlives_its_subscription() {
     let (mut builder, bob, lost) = undelivered();
     builder.unsubscribes(bob, "t");

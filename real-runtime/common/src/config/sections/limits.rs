@@ -114,8 +114,8 @@ const SECTION: SectionDoc = external_section! {
         /// Maximum sessions, connected or not; further sessions are refused with 0x97 (v3.1.1:
         /// 0x03).
         sessions_max,
-        /// Maximum retained messages; further topics are refused with 0x97 (QoS 0: dropped with a
-        /// recorded reason).
+        /// Maximum retained messages; further topics are refused with 0x97. With QoS 0 or MQTT 3.1.1, the
+        /// message is delivered without being retained.
         retained_messages_max,
         /// Maximum bytes of retained topics and payloads, enforced like `retained_messages_max`.
         retained_bytes_max,
