@@ -17,7 +17,7 @@ mod step;
 
 pub use admin::{BridgeCommand, OperatorCommand};
 pub use alerts::{ALERT_DEADLINE_S, ALERT_SECOND, AlertDestination, AlertFault, AlertSubject};
-pub use archive::{ArchiveCommand, STATE_BYTES_MAX, StoreFault, VALUE_DEADLINE};
+pub use archive::{ArchiveCommand, STATE_BYTES_MAX, StoreFault, VALUE_DEADLINE, WATCHED_STATE};
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{
     Backoff, CleanStart, ClientBehaviour, ClientSpec, FailoverPolicy, OpWeights, RandomRange, WillSpec,

@@ -57,6 +57,8 @@ pub struct WatchRule {
 /// A period in which the readings of one topic have violated a rule.
 #[derive(Clone, Debug, Serialize)]
 pub struct ReportedExcursion {
+    /// The name of the alert.
+    pub alert: &'static str,
     /// The rule.
     pub rule: WatchRule,
     /// The topic.

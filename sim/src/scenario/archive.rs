@@ -6,6 +6,8 @@ use std::fmt;
 
 /// The longest payload that a value rule reads as a state. See `docs/reference/samples.md`.
 pub const STATE_BYTES_MAX: usize = 32;
+/// The state for which a value rule raises its alert: the second message of the first client, without padding.
+pub const WATCHED_STATE: &str = "p0.1";
 /// The deadline of the alerts, in the real seconds that the value rules use.
 pub const VALUE_DEADLINE: Duration = Duration::from_secs(super::ALERT_DEADLINE_S as u64);
 
@@ -51,7 +53,7 @@ pub enum ArchiveCommand {
     Backup,
     /// Imports the operator's backup, if there is one.
     Restore,
-    /// Adds or replaces a value rule, which a payload of more than [`STATE_BYTES_MAX`] violates.
+    /// Adds or replaces a value rule, which [`WATCHED_STATE`] or a payload of more than [`STATE_BYTES_MAX`] violates.
     Watch {
         /// The topic filter.
         filter: String,

@@ -3,7 +3,7 @@
 use super::{record, wake_in};
 use crate::context::{ArchiveWake, BrokerTimeScheduler as _};
 use crate::history::{ArchiveEvent, ReportedExcursion, ValueFindings, WatchRule};
-use crate::scenario::{ArchiveCommand, FaultKind, Scenario, VALUE_DEADLINE};
+use crate::scenario::{ArchiveCommand, FaultKind, Scenario, VALUE_DEADLINE, WATCHED_STATE};
 use crate::system::BrokerSystem;
 use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::admin::SettingsChange;
@@ -17,10 +17,9 @@ use std::collections::BTreeSet;
 const SAMPLE_PERIOD: Duration = Duration::from_secs(EVALUATION_INTERVAL_S as u64);
 
 impl BrokerSystem<'_> {
-    /// Stores a rule, as `quorate topics watch` does. A short payload is another state than the rule's, and a long
-    /// one is unreadable.
+    /// Stores a rule, as `quorate topics watch` does. A short payload is a state, and a long one is unreadable.
     pub(super) fn watch_values(&mut self, world: &mut World<Self>, node: Node, filter: &str, for_s: u32) {
-        let is = Some("jammed".to_owned());
+        let is = Some(WATCHED_STATE.to_owned());
         let rule = ValueRule { filter: filter.to_owned(), is, for_s, ..ValueRule::default() };
         // The command refuses a filter that the archive cannot record.
         let Ok(rule) = ActiveRule::new(rule, world.host(node).clock.wall(world.now()) as i64) else { return };
@@ -71,7 +70,7 @@ fn watch_rule(ActiveRule { rule, created_ms, .. }: &ActiveRule) -> WatchRule {
     WatchRule { filter: rule.filter.clone(), for_s: rule.for_s, created_ms: *created_ms }
 }
 
-fn excursion(ValueFinding { rule, topic, excursion, .. }: &ValueFinding) -> ReportedExcursion {
+fn excursion(ValueFinding { alert, rule, topic, excursion, .. }: &ValueFinding) -> ReportedExcursion {
     let arrivals = excursion.since_ms..=excursion.last_at.arrived_ms;
-    ReportedExcursion { rule: watch_rule(rule), topic: topic.clone(), arrivals }
+    ReportedExcursion { alert: alert.name(), rule: watch_rule(rule), topic: topic.clone(), arrivals }
 }

@@ -17,6 +17,12 @@ pub(super) struct WallClocks {
 
 impl WallClocks {
     pub(super) fn new(model: &Model<'_>) -> Self {
+        WallClocks::until(model, model.faults.last_at)
+    }
+
+    /// The clocks without their errors after `end`. A corrected setting still counts, because rows and gaps keep
+    /// the times that it gave them.
+    pub(super) fn until(model: &Model<'_>, end: Instant) -> Self {
         let mut offsets = Vec::new();
         for spec in model.scenario.topology.nodes.iter().filter(|it| model.scenario.site_of(it.node) == 0) {
             let mut offset_ms = spec.wall_ms as i64;
@@ -24,13 +30,14 @@ impl WallClocks {
             for window in &model.faults.windows {
                 if let FaultKind::WallJump { node, by_ms } = *window.kind
                     && node == spec.node
+                    && window.from <= end
                 {
                     offset_ms += by_ms;
                     offsets.push((window.from, offset_ms));
                 }
             }
         }
-        let drift = model.faults.clock_drift_between(Instant::ZERO, model.faults.last_at);
+        let drift = model.faults.clock_drift_between(Instant::ZERO, end);
         WallClocks { offsets, drift_ms: drift.as_millis() as i64 }
     }
 

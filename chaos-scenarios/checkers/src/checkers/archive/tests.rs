@@ -114,7 +114,12 @@ impl ArchiveRun {
         self.builder.wait_ms(wait_ms);
         let rule = WatchRule { filter: "lab/#".to_owned(), for_s: 0, created_ms: 0 };
         let arrivals = self.row.arrived_ms..=self.row.arrived_ms;
-        let excursion = ReportedExcursion { rule: rule.clone(), topic: "lab/a".to_owned(), arrivals };
+        let excursion = ReportedExcursion {
+            alert: "value_unreadable",
+            rule: rule.clone(),
+            topic: "lab/a".to_owned(),
+            arrivals,
+        };
         let current = Vec::from_iter(is_found.then_some(excursion));
         let findings = ValueFindings { rules: vec![rule], is_decided, current, past: Vec::new() };
         self.record(ArchiveEvent::Values { node: NODE, findings });

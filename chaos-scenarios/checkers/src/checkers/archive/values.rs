@@ -8,17 +8,19 @@ use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::model::archive::covers;
 use crate::model::{Model, Publication, RecordIndex};
+use broker_core::internal::values::ValueAlert;
 use broker_core::time::{Duration, Instant};
 use sim::history::{EventKind, Packet, ReportedExcursion, RowChange, WatchRule};
-use sim::scenario::{ArchiveCommand, STATE_BYTES_MAX, VALUE_DEADLINE};
+use sim::scenario::{ArchiveCommand, STATE_BYTES_MAX, VALUE_DEADLINE, WATCHED_STATE};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a value must be good before its excursion ends. See `docs/reference/devices.md`.
 const HOLD: Duration = Duration::from_secs(20);
 
-/// A time in which the value of a topic is known to be good, or known to be bad.
+/// A time in which the value of a topic is known to be good, or known to be bad, for one of a rule's two alerts.
 #[derive(Clone, Copy)]
 struct ValuePeriod<'m, 'a> {
+    alert: ValueAlert,
     is_bad: bool,
     /// The reading whose acknowledgement begins the period.
     first: &'m Publication<'a>,
@@ -62,18 +64,29 @@ fn judge_topic(model: &Model<'_>, rule: &WatchRule, since: Instant, topic: &str)
     ) {
         return None;
     }
-    periods(model, &readings).iter().find_map(|period| {
+    let alerts = [ValueAlert::OutOfRange, ValueAlert::Unreadable];
+    alerts.map(|alert| periods(model, alert, &readings)).iter().flatten().find_map(|period| {
         wrong_finding(model, (rule, since), period).or_else(|| missed_excursion(model, (rule, since), period))
     })
 }
 
 /// The periods of one publisher's `readings`. They end at the first reading whose fate is unknown.
-fn periods<'m, 'a>(model: &Model<'a>, readings: &[&'m Publication<'a>]) -> Vec<ValuePeriod<'m, 'a>> {
+fn periods<'m, 'a>(
+    model: &Model<'a>,
+    alert: ValueAlert,
+    readings: &[&'m Publication<'a>],
+) -> Vec<ValuePeriod<'m, 'a>> {
     let mut periods: Vec<ValuePeriod<'m, 'a>> = Vec::new();
     for reading in readings {
         let sent = model.record(reading.first().index);
-        let is_bad = matches!(&sent.kind,
-            EventKind::Sent { packet: Packet::Publish(publish), .. } if publish.payload.len() > STATE_BYTES_MAX);
+        let EventKind::Sent { packet: Packet::Publish(publish), .. } = &sent.kind else { break };
+        let is_unreadable = publish.payload.len() > STATE_BYTES_MAX;
+        let is_bad = match alert {
+            ValueAlert::Unreadable => is_unreadable,
+            // An unreadable value does not end an excursion.
+            ValueAlert::OutOfRange if is_unreadable => continue,
+            ValueAlert::OutOfRange => publish.payload == WATCHED_STATE,
+        };
         let acknowledged = owed_from(model, reading);
         match periods.last_mut() {
             Some(last) if last.is_bad == is_bad && acknowledged.is_some() => continue,
@@ -81,7 +94,13 @@ fn periods<'m, 'a>(model: &Model<'a>, readings: &[&'m Publication<'a>]) -> Vec<V
             None => {}
         }
         let Some(acknowledged) = acknowledged else { break };
-        periods.push(ValuePeriod { is_bad, first: reading, acknowledged, until: model.faults.last_at });
+        periods.push(ValuePeriod {
+            alert,
+            is_bad,
+            first: reading,
+            acknowledged,
+            until: model.faults.last_at,
+        });
     }
     periods
 }
@@ -97,7 +116,10 @@ fn wrong_finding(
     let judged = (from + delay).max(since) + VALUE_DEADLINE..period.until;
     let mut samples = model.archive.values.iter().filter(|it| judged.contains(&model.at(it.0)));
     samples.find_map(|&(index, node, findings)| {
-        let is_reported = findings.current.iter().any(|it| it.rule == *rule && it.topic == topic);
+        let is_reported = findings
+            .current
+            .iter()
+            .any(|it| it.rule == *rule && it.topic == topic && it.alert == period.alert.name());
         let (kind, state, finding) = match period.is_bad {
             true => ("findings for a bad value", "violated", "finds no excursion"),
             false => ("findings for a good value", "kept", "reports an excursion"),
@@ -108,7 +130,10 @@ fn wrong_finding(
         );
         (is_judged && is_reported != period.is_bad).then(|| {
             let seconds = model.at(index).saturating_since(from).as_secs();
-            let what = format!("'{topic}' has {state} its rule for {seconds} s, but node {node} {finding}");
+            let what = format!(
+                "'{topic}' has {state} its rule for {seconds} s, but node {node} {finding} for {}",
+                period.alert.name()
+            );
             Violation::at(model, index, what).about(Some(period.first.tag)).after([period.acknowledged])
         })
     })
@@ -121,7 +146,7 @@ fn missed_excursion(
     period: &ValuePeriod<'_, '_>,
 ) -> Option<Violation> {
     let (ValuePeriod { first, acknowledged, .. }, log) = (*period, &model.archive);
-    let error = Duration::from_millis(WallClocks::new(model).error_ms().unsigned_abs());
+    let error = Duration::from_millis(WallClocks::until(model, period.until).error_ms().unsigned_abs());
     let due = model.at(acknowledged) + Duration::from_secs(rule.for_s.into()) + error;
     if !period.is_bad || period.until <= due || model.at(first.first().index) < since + error {
         return None;
@@ -131,7 +156,10 @@ fn missed_excursion(
     let stored = log.rows.range((tag, topic, i64::MIN)..=(tag, topic, i64::MAX));
     let arrivals = Vec::from_iter(stored.map(|(key, _)| key.2));
     let is_this = |it: &ReportedExcursion| {
-        it.rule == *rule && it.topic == topic && arrivals.iter().any(|at_ms| it.arrivals.contains(at_ms))
+        it.rule == *rule
+            && it.topic == topic
+            && it.alert == period.alert.name()
+            && arrivals.iter().any(|at_ms| it.arrivals.contains(at_ms))
     };
     let is_judged = is_judged!(model, "excursions",
         unrecoverable(model).is_some() => "the archive cannot recover",

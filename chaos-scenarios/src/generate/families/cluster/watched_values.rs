@@ -48,7 +48,9 @@ fn add_sensor(builder: &mut ScenarioBuilder, topic: &str, until_ms: u64) -> Vec<
     let mut changes = Vec::new();
     while from_ms < until_ms {
         let next_ms = from_ms + *builder.rng.pick(&[500, 12_000, 35_000, 100_000]) + builder.ms(0, 3_000);
-        let payload_bytes = Some(if is_bad { STATE_BYTES_MAX as u32 + 1 } else { 0 });
+        // Without padding, the first sensor's second reading is the state that the rule watches.
+        let is_padded = is_bad && (changes.len() != 1 || builder.rng.chance(1, 4));
+        let payload_bytes = Some(if is_padded { STATE_BYTES_MAX as u32 + 1 } else { 0 });
         for at_ms in (from_ms..next_ms.min(until_ms)).step_by(period_ms) {
             builder.publish_spec(
                 at_ms,
