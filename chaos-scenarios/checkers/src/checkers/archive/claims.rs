@@ -2,7 +2,7 @@
 //! file all rely on them.
 
 use super::clocks::WallClocks;
-use super::conditions::may_lose_log;
+use super::conditions::{LOST_LOG, may_lose_log};
 use super::owed::{self, Reading};
 use super::removal::may_be_removed;
 use crate::checkers::Violation;
@@ -15,13 +15,15 @@ use sim::scenario::{ArchiveCommand, BrokerOption, StoreFault};
 /// A reading from before a file's last barrier, which is neither in its rows nor in its gaps.
 pub(super) fn first_missing(model: &Model<'_>) -> Option<Violation> {
     let clocks = WallClocks::new(model);
-    is_judged!(model, "runs with files", may_lose_log(model) || clocks.spread_ms() > 0 => "the clocks differ, or the log is lost")
-        .then_some(())?;
+    is_judged!(model, "runs with files", may_lose_log(model) => LOST_LOG).then_some(())?;
+    let claims = Vec::from_iter(model.archive.claims.iter().filter(|(index, ..)| {
+        is_judged!(model, "claims", WallClocks::until(model, model.at(*index)).spread_ms() > 0 => "the clocks have differed")
+    }));
     owed::all(model, &clocks).iter().filter(|it| !it.is_imported).find_map(|owed| {
         let Reading { tag, topic, earliest_ms, .. } = owed.reading;
         let confirmed_ms = clocks.latest_ms(model.at(owed.confirmed));
         let rows = model.archive.rows.range((tag, topic, i64::MIN)..=(tag, topic, i64::MAX));
-        let (index, node, _) = model.archive.claims.iter().find(|(index, node, claim)| {
+        let (index, node, _) = claims.iter().find(|(index, node, claim)| {
             let has_row = || {
                 let mut last = rows.clone().filter_map(|(_, it)| it.iter().rfind(|it| it.1 == *node && it.0 < *index));
                 last.any(|it| !matches!(it.2, RowChange::Lost | RowChange::Purged))

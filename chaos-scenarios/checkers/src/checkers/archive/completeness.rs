@@ -8,6 +8,7 @@ use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::model::archive::{FinishedExport, key_of};
 use crate::model::{Model, RecordIndex};
+use sim::history::HEALTH_SAMPLE_PERIOD;
 use std::collections::BTreeSet;
 
 const OWED: &str = "owed readings";
@@ -17,12 +18,12 @@ pub(super) fn first_missing(model: &Model<'_>) -> Option<Violation> {
         model.cases.exempt_run(LOST_LOG);
         return None;
     }
-    let clocks = WallClocks::new(model);
-    let owed = owed::all(model, &clocks);
+    let owed = owed::all(model, &WallClocks::new(model));
     for export in model.archive.exports() {
         if !is_judged!(model, "exports", export.output.is_partial => "the export is partial") {
             continue;
         }
+        let clocks = WallClocks::until(model, model.at(export.answered) + HEALTH_SAMPLE_PERIOD);
         let keys = BTreeSet::from_iter(export.output.readings.iter().map(key_of));
         for it in owed.iter().filter(|it| it.confirmed < export.command.submitted) {
             let Reading { tag, topic, earliest_ms, latest_ms } = it.reading;

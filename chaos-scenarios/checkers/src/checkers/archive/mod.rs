@@ -33,8 +33,8 @@ use crate::model::Model;
 /// - A reading that a deletion or the retention may have removed, or that a fault hides in a copy that has
 ///   answered.
 /// - A gap covers a reading if it overlaps the time from its arrival to its acknowledgement, widened by the
-///   largest difference between the clocks and 3 ms. So the gap may precede the period of an export.
-/// - A file's claim, if the clocks differ, and for imported readings.
+///   largest difference between the clocks until the export, and 3 ms. So the gap may precede the period of an export.
+/// - A file's claim, if the clocks have differed by then, and for imported readings.
 pub(super) const EXPORT_IS_COMPLETE: Checker = Checker {
     number: 101,
     name: "ExportIsComplete",
