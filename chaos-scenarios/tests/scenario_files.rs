@@ -179,7 +179,8 @@ fn a_campaign_fails_if_it_misses_the_fault_or_the_subscribers_of_its_file() {
         [("labs/#", "2s", "no seed delivered a message"), ("lab/#", "30s", "no seed reached the fault f0")]
     {
         sandbox.write("a.toml", &logger_file(filter, &format!("{{ kind = \"kill\", at = \"{at}\" }}")));
-        sandbox.expect("chaos run a.toml --seeds 2", 2, &[reason]);
+        sandbox.expect("chaos run a.toml --seeds 2 --json all.json", 2, &[reason]);
+        sandbox.expect("grep unchecked all.json", 0, &[reason]);
         sandbox.expect("chaos replay a.toml 1", 0, &[]);
         sandbox.expect(
             "for i in 1 2; do chaos run a.toml --seeds 2 --shard $i/2 --json $i.json; done",
@@ -200,6 +201,17 @@ fn a_crash_counts_as_reached_only_if_its_disk_call_is_made() {
         sandbox.write("a.toml", &logger_file("lab/#", &fault));
         sandbox.expect("chaos run a.toml --seeds 2", status, &[expected]);
     }
+}
+
+#[test]
+fn a_reset_counts_as_reached_only_if_its_client_is_connected() {
+    let sandbox = Sandbox::new();
+    let reset = "{ kind = \"reset\", client = \"sensor\", at = \"2s\" }";
+    let crash = "{ kind = \"client-crash\", client = \"sensor\", at = \"1s\", for = \"2s\" }";
+    sandbox.write("a.toml", &logger_file("lab/#", reset));
+    sandbox.expect("chaos run a.toml --seeds 2", 0, &[]);
+    sandbox.write("a.toml", &logger_file("lab/#", &format!("{crash}, {reset}")));
+    sandbox.expect("chaos run a.toml --seeds 2", 2, &["the client had no connection"]);
 }
 
 #[test]

@@ -302,11 +302,21 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
 
 /// Says how to make `fault` happen, if it did not.
 fn advice_if_unreached(fault: &Fault, history: &History) -> Option<&'static str> {
-    let kinds = history.records.iter().map(|record| &record.kind);
-    let mut later =
-        kinds.skip_while(|kind| !matches!(kind, EventKind::FaultStarted { fault: id } if *id == fault.id));
+    let is_start =
+        |kind: &&EventKind| matches!(kind, EventKind::FaultStarted { fault: id } if *id == fault.id);
+    let mut later = history.records.iter().map(|record| &record.kind).skip_while(|kind| !is_start(kind));
     if later.next().is_none() {
         return Some("let it begin before the end of `duration`");
+    }
+    if let FaultKind::Reset { client } | FaultKind::HalfOpen { client } = fault.kind {
+        let earlier = history.records.iter().map(|record| &record.kind).take_while(|kind| !is_start(kind));
+        let opened = earlier.map(|kind| match kind {
+            EventKind::Opened { client: own, .. } if *own == client => 1,
+            EventKind::Closed { client: own, .. } if *own == client => -1,
+            _ => 0,
+        });
+        return (opened.sum::<i64>() == 0)
+            .then_some("the client had no connection, so let the fault begin at another time");
     }
     let (FaultKind::CrashAtDiskOp { node, .. }
     | FaultKind::FailSync { node }

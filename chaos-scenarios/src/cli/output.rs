@@ -41,8 +41,12 @@ impl OutputArgs {
         let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
         store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
         store(self.json.as_deref(), || {
-            ResultFile::render(summary, origin.provenance.as_ref().expect("--json records it"))
-                .map_err(|error| error.to_string())
+            ResultFile::render(
+                summary,
+                unchecked.as_deref(),
+                origin.provenance.as_ref().expect("--json records it"),
+            )
+            .map_err(|error| error.to_string())
         })?;
         store(self.junit.as_deref(), || {
             report::junit(engine, summary, unchecked.clone(), &notes).map_err(|error| error.to_string())

@@ -57,11 +57,15 @@ impl ResultFile {
         Ok(ResultFile { summary, provenance: campaign })
     }
 
-    /// The content of a result file.
+    /// The content of a result file. `unchecked` says why a campaign without failures has not passed.
     ///
     /// # Errors
     /// If a value has no JSON form.
-    pub(crate) fn render(summary: &Summary, provenance: &Provenance) -> serde_json::Result<String> {
+    pub(crate) fn render(
+        summary: &Summary,
+        unchecked: Option<&str>,
+        provenance: &Provenance,
+    ) -> serde_json::Result<String> {
         #[derive(Serialize)]
         struct DiagnosedFailure<'a> {
             #[serde(rename = "story")]
@@ -76,13 +80,15 @@ impl ResultFile {
             summary: &'a Summary,
             #[serde(skip_serializing_if = "Vec::is_empty")]
             diagnoses: Vec<DiagnosedFailure<'a>>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            unchecked: Option<&'a str>,
         }
 
         let diagnoses = summary.failures.iter().filter_map(|trial| {
             let cause = trial.finding()?.violation.diagnosed_cause()?;
             Some(DiagnosedFailure { family: trial.family, seed: trial.seed, cause })
         });
-        render(&ResultBody { summary, diagnoses: diagnoses.collect() }, provenance)
+        render(&ResultBody { summary, diagnoses: diagnoses.collect(), unchecked }, provenance)
     }
 }
 

@@ -69,7 +69,7 @@ fn misordered(
         let from = subs.first().filter(|_| is_new).map_or(conn.opened_at, |sub| model.at(sub.requested));
         let (since, until) = (before(from, AFTERMATH), model.at(delivery.index));
         if !is_judged!(model, "deliveries",
-            faults.iter().any(|(begin, end)| *begin <= until && since <= *end) => "a fault affected the connection",
+            faults.iter().any(|(begin, end)| *begin <= until && since <= *end) => "a fault or an election affected the connection",
         ) {
             return None;
         }
