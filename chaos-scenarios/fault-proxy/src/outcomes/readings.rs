@@ -9,6 +9,7 @@ use broker_core::codec::packet::Publish;
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use serde_json::Value;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -37,6 +38,27 @@ struct ReadingSequence {
     /// The other numbers that the client has sent with QoS 1 or 2.
     in_flight: BTreeSet<u64>,
     has_qos_0: bool,
+    /// The highest number that the client has sent, as it was written and after [`Self::unwrapped`].
+    highest_written: u64,
+    highest: u64,
+}
+
+impl ReadingSequence {
+    /// Continues the numbers of an 8-bit or 16-bit counter beyond its overflow. The first overflow must follow the
+    /// counter's highest value and fill no gap, because it could otherwise be a duplicate or a late reading.
+    fn unwrapped(&self, number: u64) -> u64 {
+        let Some(range) = [1 << 8, 1 << 16].into_iter().find(|it| self.highest_written.max(number) < *it)
+        else {
+            return number;
+        };
+        let fills_gap = self.start <= Some(number) && !self.arrived.contains(&number);
+        let step_max = match (self.highest + 1).cmp(&range) {
+            Ordering::Greater => range / 2,
+            Ordering::Equal if !fills_gap => range / 16,
+            _ => return number,
+        };
+        number + (self.highest + step_max).saturating_sub(number) / range * range
+    }
 }
 
 impl ReadingChecker {
@@ -80,6 +102,7 @@ impl ReadingChecker {
             && let Some(sequence) =
                 activity.topic_of(record.conn, publish).and_then(|it| self.topics.get_mut(it))
         {
+            let number = sequence.unwrapped(number);
             sequence.in_flight.remove(&number);
             sequence.arrived.insert(number);
         }
@@ -99,6 +122,9 @@ impl ReadingChecker {
     fn on_sent(&mut self, topic: &str, publish: &Publish) {
         let Some(number) = self.number(publish) else { return };
         let sequence = self.topics.entry(topic.to_owned()).or_default();
+        sequence.highest_written = sequence.highest_written.max(number);
+        let number = sequence.unwrapped(number);
+        sequence.highest = sequence.highest.max(number);
         sequence.has_qos_0 |= publish.id.is_none();
         sequence.in_flight.extend(publish.id.map(|_| number));
         if sequence.start.is_none_or(|start| number < start) {

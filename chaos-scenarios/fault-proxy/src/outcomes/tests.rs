@@ -248,6 +248,29 @@ fn a_gap_counts_unless_a_backlog_fills_it() {
 }
 
 #[test]
+fn a_counter_that_overflows_still_shows_its_gaps() {
+    for last in [255_u64, 65_535] {
+        for (skipped, missing) in [(0, None), (2, Some(format!("{} to {}", last + 2, last + 3)))] {
+            let mut script = Script::new(None);
+            script.connect().continue_after(last - 5).work(1, 5);
+            script.send(Client, &Packet::Publish(Publish::new("a/out", "0,")));
+            let failures = script.continue_after(skipped).work(1, 5).exit(true).failures();
+            assert_eq!(failures.rsplit_once(": ").map(|(_, ranges)| ranges.trim()), missing.as_deref());
+        }
+    }
+}
+
+#[test]
+fn a_late_reading_is_no_overflow() {
+    for highest in [244, 255] {
+        let mut script = Script::new(None);
+        script.connect().work(1, 2).continue_after(3).work(1, highest - 3);
+        script.continue_after(2).work(1, 1).continue_after(highest).work(1, 2);
+        assert_eq!(script.exit(true).failures(), "");
+    }
+}
+
+#[test]
 fn a_single_reading_cannot_show_a_gap() {
     for (readings, is_judged) in [(1, false), (2, true)] {
         let mut script = Script::new(None);
