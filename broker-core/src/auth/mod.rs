@@ -6,10 +6,12 @@
 //! and on delivery.
 
 mod client_ids;
+mod entries;
 
 pub use crate::base::password::Password;
 pub use client_ids::ClientIdPolicy;
 pub(crate) use client_ids::{ResolvedClientId, escaped};
+pub use entries::AclEntries;
 
 use crate::base::ids::ConnId;
 use crate::topic::{TopicFilter, TopicName};
@@ -103,7 +105,7 @@ pub struct AclEntry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permissions {
     /// The rules, first match wins.
-    pub rules: Vec<AclEntry>,
+    pub rules: AclEntries,
     /// Whether to allow an operation that no rule matches.
     pub otherwise: bool,
 }
@@ -111,7 +113,12 @@ pub struct Permissions {
 impl Permissions {
     /// Permissions that allow everything.
     pub fn all() -> Self {
-        Permissions { rules: Vec::new(), otherwise: true }
+        Permissions { rules: AclEntries::default(), otherwise: true }
+    }
+
+    /// Permissions that allow nothing.
+    pub fn none() -> Self {
+        Permissions { rules: AclEntries::default(), otherwise: false }
     }
 
     /// Whether `action` is allowed on `topic`.

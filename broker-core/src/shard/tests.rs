@@ -134,7 +134,7 @@ fn publish_again(session: FencingToken) -> Op {
 /// Rules that deny one topic.
 pub(super) fn read_rules() -> Option<Rc<ReadRules>> {
     let rules = vec![AclEntry { allow: false, action: Action::Subscribe, filter: filter("t") }];
-    ReadRules::of(&Permissions { rules, otherwise: true })
+    ReadRules::of(&Permissions { rules: rules.into(), otherwise: true })
 }
 
 fn adopt(moved: MigrationChunk) -> Op {

@@ -127,7 +127,7 @@ fn a_full_queue_is_reported_once_behind_the_backlog() {
         bed.restart();
         // The notice needs no permission.
         let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") };
-        bed.permissions = Permissions { rules: vec![rule], otherwise: false };
+        bed.permissions = Permissions { rules: vec![rule].into(), otherwise: false };
         let recorded = bed.resume_at(1, "recorder");
         assert_eq!(payloads(&recorded), [readings(0..8), vec![notice(103, from_ms, to_ms)]].concat());
         assert_eq!(recorded[8].topic, GAP_TOPIC);
@@ -184,7 +184,7 @@ fn one_node_lists_an_absent_recorder() {
 fn a_recorder_is_disconnected_if_it_loses_the_right_to_its_filter() {
     let only = |filter| {
         let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter(filter) };
-        Some(Arc::new(Permissions { rules: vec![rule], otherwise: false }))
+        Some(Arc::new(Permissions { rules: vec![rule].into(), otherwise: false }))
     };
     let mut bed = start(SINGLE, |_| {});
     let [recorder, display] = ["recorder", "display"].map(|name| bed.connect_at(1, durable(name)));

@@ -121,8 +121,8 @@ mod tests {
             otherwise in any::<[bool; 2]>(),
             subscribed in rule(),
         ) {
-            let earlier = Permissions { rules: earlier, otherwise: otherwise[0] };
-            let later = Permissions { rules: later, otherwise: otherwise[1] };
+            let earlier = Permissions { rules: earlier.into(), otherwise: otherwise[0] };
+            let later = Permissions { rules: later.into(), otherwise: otherwise[1] };
             let is_affected = ["a", "a/b", "a/c", "a/c/c", "c/b", "c"].into_iter().any(|topic| {
                 let topic = TopicName::parse(topic.into()).expect("valid");
                 subscribed.filter.matches(&topic)
@@ -139,7 +139,7 @@ mod tests {
         /// it.
         #[test]
         fn shards_and_gateways_agree(rules in collection::vec(rule(), 0..5), otherwise in any::<bool>()) {
-            let permissions = Permissions { rules, otherwise };
+            let permissions = Permissions { rules: rules.into(), otherwise };
             let replicated = ReadRules::of(&permissions);
             for topic in ["a", "a/b", "a/c", "c/b", "$c"] {
                 let topic = TopicName::parse(topic.into()).expect("valid");

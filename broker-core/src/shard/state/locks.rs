@@ -75,7 +75,7 @@ impl ShardState {
         };
         let rules = match current(&record.client_id, user) {
             Some(permissions) => ReadRules::of(&permissions),
-            None => ReadRules::of(&Permissions { rules: Vec::new(), otherwise: false }),
+            None => ReadRules::of(&Permissions::none()),
         };
         let session = record.fencing_token();
         (rules.as_ref() != self.read_rules(record.session_id)).then_some(Op::SetReadRules {

@@ -87,7 +87,7 @@ fn a_client_can_state_a_time_only_as_a_bridge_that_a_rule_allows() {
         let recorder = connect_asking(&mut bed, "recorder", false);
         bed.subscribe(recorder, "lab/#");
         let rule = AclEntry { allow: true, action: Action::Publish, filter: topic_filter(allowed) };
-        bed.permissions = Permissions { rules: vec![rule], otherwise: true };
+        bed.permissions = Permissions { rules: vec![rule].into(), otherwise: true };
         let station = connect_asking(&mut bed, "station", is_bridge);
         let now_ms = bed.wall().as_millis();
         (0..2).for_each(|_| bed.publish(station, timed("lab/a", &format!("{} {now_ms}", now_ms - HOUR_MS))));

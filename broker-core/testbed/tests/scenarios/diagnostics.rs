@@ -23,11 +23,8 @@ fn trace_explains_denials_and_closes() {
     let permissions = &mut harness.bed.permissions;
     *permissions = denying(Action::Publish, &["secret/#"]);
     permissions.otherwise = false;
-    permissions.rules.push(AclEntry {
-        allow: true,
-        action: Action::Subscribe,
-        filter: topic_filter("lab/#"),
-    });
+    let rule = AclEntry { allow: true, action: Action::Subscribe, filter: topic_filter("lab/#") };
+    permissions.rules.append([rule].into());
     harness.node().trace(vec![TraceFilter::Client("esp".into()), TraceFilter::Topic(topic_filter("other"))]);
     harness.connect("esp", with_will(will("secret/will", "x", 0), clean("esp")));
     harness.connect("esp", v3(clean("esp")));

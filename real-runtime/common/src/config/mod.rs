@@ -29,7 +29,7 @@ pub use acl::{
     ANONYMOUS, InvalidFilter, explain_names, overridden_denial_warning, permissions, reader_permissions,
     shadow_warning, shadowed_rules,
 };
-pub use acl::{AclAccess, AclAction, AclRule};
+pub use acl::{AccessList, AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
 pub use credentials::Credentials;
 pub use discovery::{DiscoveryMethod, ParseDiscoveryError};

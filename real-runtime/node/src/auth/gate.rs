@@ -5,21 +5,21 @@ use super::Passwords;
 use super::password_cache::PasswordCache;
 use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
 use broker_core::internal::base::collect::CollectBTree as _;
-use quorate_common::config::{self, AclRule};
+use quorate_common::config::{AccessList, AclRule};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 /// Accepts clients without checking a password.
 #[derive(Clone, Debug)]
 pub struct AnonymousAuth {
-    acl: Arc<[AclRule]>,
+    acl: Arc<AccessList>,
     are_names_reserved: bool,
 }
 
 /// Authenticates clients by user name and password.
 #[derive(Clone, Debug)]
 pub struct PasswordAuth {
-    acl: Arc<[AclRule]>,
+    acl: Arc<AccessList>,
     passwords: Arc<Passwords>,
     /// Cache of successful checks against `passwords`.
     cache: Arc<PasswordCache>,
@@ -29,7 +29,7 @@ pub struct PasswordAuth {
 impl AnonymousAuth {
     /// Creates a provider that authorizes clients with `acl`.
     pub fn new(acl: Arc<[AclRule]>) -> Self {
-        AnonymousAuth { acl, are_names_reserved: false }
+        AnonymousAuth { acl: Arc::new(AccessList::new(acl)), are_names_reserved: false }
     }
 
     /// Reserves user names for clients that authenticate with a certificate. Any other client that
@@ -38,13 +38,13 @@ impl AnonymousAuth {
         AnonymousAuth { are_names_reserved: true, ..self }
     }
 
-    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+    pub(crate) fn acl(&self) -> &AccessList {
         &self.acl
     }
 
     /// Replaces the access rules.
     pub(crate) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        self.acl = acl;
+        self.acl = Arc::new(AccessList::new(acl));
     }
 
     /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
@@ -68,7 +68,7 @@ impl PasswordAuth {
     /// accepts clients without a user name.
     pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, allows_anonymous: bool) -> Self {
         let cache = Arc::new(PasswordCache::new(passwords.clone()));
-        PasswordAuth { acl, passwords, cache, allows_anonymous }
+        PasswordAuth { acl: Arc::new(AccessList::new(acl)), passwords, cache, allows_anonymous }
     }
 
     /// Replaces the passwords, and returns the users who were added, removed or given another password. The
@@ -99,13 +99,13 @@ impl PasswordAuth {
         &self.passwords
     }
 
-    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+    pub(crate) fn acl(&self) -> &AccessList {
         &self.acl
     }
 
     /// Replaces the access rules.
     pub(crate) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        self.acl = acl;
+        self.acl = Arc::new(AccessList::new(acl));
     }
 
     /// The current permissions of a client that authenticated as `user`, or `None` if it must no
@@ -178,17 +178,16 @@ impl AuthProvider for PasswordAuth {
 /// The client's permissions under `acl`. `None` if substituting its client identifier or user name
 /// for `%c` or `%u` would change the meaning of a rule's filter.
 pub(crate) fn permissions_under(
-    acl: &[AclRule],
+    acl: &AccessList,
     client_id: &str,
     user: Option<&str>,
 ) -> Option<Arc<Permissions>> {
     /// The allow-all permissions for an empty ACL, shared by all clients.
-    static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =
-        LazyLock::new(|| config::permissions(&[], "", None).map(Arc::new).ok());
-    if acl.is_empty() {
-        return WITHOUT_RULES.clone();
+    static WITHOUT_RULES: LazyLock<Arc<Permissions>> = LazyLock::new(|| Arc::new(Permissions::all()));
+    if acl.rules().is_empty() {
+        return Some(WITHOUT_RULES.clone());
     }
-    config::permissions(acl, client_id, user).map(Arc::new).ok()
+    acl.permissions(client_id, user).map(Arc::new).ok()
 }
 
 pub(crate) fn decision(permissions: Option<Arc<Permissions>>) -> Decision {

@@ -13,7 +13,7 @@ use broker_core::ids::ConnId;
 use broker_core::internal::admin;
 use broker_core::internal::base::collect::CollectBTree as _;
 use bytestring::ByteString;
-use quorate_common::config::{AclRule, AuthMethod, Config, Listeners, LoginPolicy};
+use quorate_common::config::{AccessList, AclRule, AuthMethod, Config, Listeners, LoginPolicy};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -102,10 +102,13 @@ impl Authenticator {
 
     fn with(gate: AuthBackend, limits: AuthLimits) -> Self {
         let files = match &gate {
-            AuthBackend::Anonymous(gate) => FileUsersAndRules { passwords: None, acl: gate.acl().clone() },
-            AuthBackend::Passwords(gate) => {
-                FileUsersAndRules { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
+            AuthBackend::Anonymous(gate) => {
+                FileUsersAndRules { passwords: None, acl: gate.acl().rules().clone() }
             }
+            AuthBackend::Passwords(gate) => FileUsersAndRules {
+                passwords: Some(gate.passwords().clone()),
+                acl: gate.acl().rules().clone(),
+            },
         };
         Authenticator {
             files,
@@ -152,6 +155,7 @@ impl Authenticator {
     pub(super) fn apply_acl(&mut self, acl: Arc<[AclRule]>) -> bool {
         let has_changed = acl != *self.acl();
         match &mut self.gate {
+            _ if !has_changed => {}
             AuthBackend::Anonymous(gate) => gate.replace_acl(acl),
             AuthBackend::Passwords(gate) => gate.replace_acl(acl),
         }
@@ -171,7 +175,7 @@ impl Authenticator {
                 // Invalidate all users: a connected client may have used a name without a password.
                 let names = passwords.entries().map(|(name, _)| name.to_owned()).collect_btree();
                 self.gate = AuthBackend::Passwords(PasswordAuth::new(
-                    gate.acl().clone(),
+                    gate.acl().rules().clone(),
                     passwords,
                     self.allows_anonymous,
                 ));
@@ -194,6 +198,10 @@ impl Authenticator {
     }
 
     pub(super) fn acl(&self) -> &Arc<[AclRule]> {
+        self.access_list().rules()
+    }
+
+    fn access_list(&self) -> &AccessList {
         match &self.gate {
             AuthBackend::Anonymous(gate) => gate.acl(),
             AuthBackend::Passwords(gate) => gate.acl(),
@@ -221,7 +229,7 @@ impl Authenticator {
     ) -> Option<Arc<Permissions>> {
         if let (None, Some(login)) = (certified_user.or(user), self.overrides.get(&conn)) {
             let is_admitted = login.admits_anonymous(self.checks_passwords());
-            return is_admitted.then(|| permissions_under(self.acl(), client_id, None))?;
+            return is_admitted.then(|| permissions_under(self.access_list(), client_id, None))?;
         }
         match &self.gate {
             AuthBackend::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
@@ -243,7 +251,7 @@ impl Authenticator {
             // An unauthenticated user name grants no permissions.
             _ => None,
         };
-        permissions_under(self.acl(), client_id, user)
+        permissions_under(self.access_list(), client_id, user)
     }
 
     /// Authenticates a client immediately, unless its password must be hashed. `certified_user` is

@@ -30,7 +30,7 @@ impl ApiCall {
         peer: Peer,
         permissions: Option<Permissions>,
     ) -> Self {
-        let permissions = Rc::new(permissions.unwrap_or(Permissions { rules: Vec::new(), otherwise: false }));
+        let permissions = Rc::new(permissions.unwrap_or_else(Permissions::none));
         ApiCall { server, role, peer, permissions, audit_details: Rc::default() }
     }
 

@@ -1,9 +1,11 @@
 //! The access control list (ACL). Selects the rules that apply to a client by its user name and
 //! client identifier, and converts them to the core's permissions.
 
+mod list;
 mod namespaces;
 mod shadowing;
 
+pub use list::AccessList;
 pub use shadowing::{overridden_denial_warning, shadow_warning, shadowed_rules};
 
 use crate::config::schema::{HasSection, SectionDoc, section};
@@ -265,11 +267,15 @@ impl AclRule {
         if self.selects(client_id, user)
             && let RuleExpansion::Filter(filter) = self.expand(acl, client_id, user)?
         {
-            let allow = self.access == AclAccess::Allow;
-            let actions = self.action.actions();
-            into.extend(actions.iter().map(|&action| AclEntry { allow, action, filter: filter.clone() }));
+            into.extend(self.entries(filter));
         }
         Ok(())
+    }
+
+    /// The core rules for the expanded `filter`.
+    fn entries(&self, filter: TopicFilter) -> impl Iterator<Item = AclEntry> {
+        let allow = self.access == AclAccess::Allow;
+        self.action.actions().iter().map(move |&action| AclEntry { allow, action, filter: filter.clone() })
     }
 
     /// The filter with `%c` and `%u` substituted. `None` if the filter needs a name that the client
@@ -314,17 +320,8 @@ impl AclRule {
 ///
 /// # Errors
 /// If substituting the client identifier or user name would change the meaning of a rule's filter.
-// Every login scans all rules. With `#[inline]`, the scan is compiled in the caller's optimised crate.
-#[inline]
 pub fn permissions(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Result<Permissions, UnsafeName> {
-    if acl.is_empty() {
-        return Ok(Permissions::all());
-    }
-    let mut rules = Vec::new();
-    for rule in acl {
-        rule.rules_for(acl, client_id, user, &mut rules)?;
-    }
-    Ok(Permissions { rules, otherwise: false })
+    AccessList::new(acl.into()).permissions(client_id, user)
 }
 
 /// The permissions of `user` outside MQTT, where no client identifier vouches for anything. A rule that
@@ -345,7 +342,7 @@ pub fn reader_permissions(
         rule.rules_for(acl, forced_id, user, &mut rules)?;
     }
     rules.retain(|rule| rule.action == Action::Subscribe);
-    Ok(Permissions { rules, otherwise: acl.is_empty() })
+    Ok(Permissions { rules: rules.into(), otherwise: acl.is_empty() })
 }
 
 /// Finds the first rule under which this client identifier or user name gets the client refused, or else the
@@ -428,7 +425,7 @@ mod tests {
             assert_eq!(permissions(&acl, hostile, Some("bob")), Err(UnsafeName), "{hostile}");
         }
         for (client_id, user) in [("c1/of", "bob"), ("c1", "bob/t"), ("+/of", "bob")] {
-            assert_eq!(permissions(&acl, client_id, Some(user)).expect("the rule is skipped").rules, []);
+            assert!(permissions(&acl, client_id, Some(user)).expect("the rule is skipped").rules.is_empty());
         }
         let no_user = permissions(&acl, "c1", None).expect("the rule is skipped");
         assert!(!no_user.allows(Action::Publish, &topic("dev/c1/of/bob/t")));

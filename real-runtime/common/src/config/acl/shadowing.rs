@@ -98,7 +98,7 @@ fn covers(acl: &[AclRule], wide: &AclRule, narrow: &AclRule, action: Action) -> 
 
 fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {
     let rules = vec![AclEntry { allow: true, action: Action::Subscribe, filter: wide }];
-    Permissions { rules, otherwise: false }.allows_filter(narrow)
+    Permissions { rules: rules.into(), otherwise: false }.allows_filter(narrow)
 }
 
 #[cfg(test)]

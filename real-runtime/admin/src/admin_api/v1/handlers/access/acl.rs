@@ -143,15 +143,15 @@ pub(in crate::admin_api::v1) async fn test(
     warnings.extend(skipped.as_deref());
     let mut expanded = Vec::new();
     for (rule, listed) in &rules {
-        let mut permissions = Permissions { rules: Vec::new(), otherwise: false };
-        rule.rules_for(&acl, client, user, &mut permissions.rules).map_err(|_| {
+        let mut entries = Vec::new();
+        rule.rules_for(&acl, client, user, &mut entries).map_err(|_| {
             ApiError::bad_request(format!(
                 "this client cannot connect, because its name would change the meaning of the filter of rule \
                  {}; choose a name without `+`, `#` and `$`",
                 listed.position
             ))
         })?;
-        expanded.push((permissions, listed));
+        expanded.push((Permissions { rules: entries.into(), otherwise: false }, listed));
     }
     let decide = |allows: &dyn Fn(&Permissions) -> bool| {
         // Find the first matching rule. Evaluated alone, a rule that matches gives the same result whether
