@@ -138,9 +138,13 @@ impl<R: TableValue> BoundedTable<R> {
         self.slots.iter_mut().flatten()
     }
 
-    /// The records whose names begin with `prefix`, ordered by name.
-    pub(super) fn with_prefix<'t>(&'t self, prefix: &str) -> impl Iterator<Item = (&'t str, &'t R)> {
-        let following = self.index.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    /// The records whose names begin with `prefix`, ordered by name from `first` on.
+    pub(super) fn with_prefix<'t>(
+        &'t self,
+        prefix: &str,
+        first: &str,
+    ) -> impl Iterator<Item = (&'t str, &'t R)> {
+        let following = self.index.range::<str, _>((Bound::Included(prefix.max(first)), Bound::Unbounded));
         let matching = following.take_while(move |(name, _)| name.starts_with(prefix));
         matching.filter_map(|(name, slot)| Some((&**name, &self.at(*slot)?.record)))
     }

@@ -216,7 +216,7 @@ fn a_flood_of_new_names_is_bounded_and_spares_established_records() {
         node.devices.on_closed(conn, &name, close(ReasonCode::Success, "left"), number);
     }
     assert!(node.devices.iter().count() < BUDGET / 600);
-    assert!(node.topics.subtrees("", &Some, usize::MAX, 0).len() < BUDGET / 1_200);
+    assert!(node.topics.subtrees("", "", &Some, usize::MAX, 0).len() < BUDGET / 1_200);
     assert!(node.silence.rules().all(|(_, topics)| topics < BUDGET / 400));
     assert_eq!(record(&node, "sensor").counts().published, 2);
     assert_eq!(node.topics.get("freezer").map(|topic| &*topic.value), Some(&b"-80"[..]));
@@ -230,7 +230,7 @@ fn a_subtree_sums_its_topics_even_if_a_sibling_sorts_between_them() {
         ["a", "a-b", "a/x", "b"].iter().for_each(|topic| node.on_publish(None, topic, b"1", now_ms));
     }
     let first_at = |now_ms| {
-        let subtrees = node.topics.subtrees("", &|topic| topic.split('/').next(), 1, now_ms);
+        let subtrees = node.topics.subtrees("", "", &|topic| topic.split('/').next(), 1, now_ms);
         Vec::from_iter(
             subtrees.into_iter().map(|(name, one)| (name, one.has_children, one.messages, one.rate)),
         )
@@ -354,5 +354,25 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
             [node.import(&damaged), node.import(&page[..index])],
             [Err(InvalidPage), Err(InvalidPage)]
         );
+    }
+}
+
+#[test]
+fn the_pages_of_a_level_add_up_to_the_whole_level() {
+    let mut node = member(1);
+    for topic in ["a", "a b/x", "a-1", "a-1/x", "a-1.5", "a-2", "a/x", "a/y", "a0", "b-1", "b-2", "b/x"] {
+        node.on_publish(None, topic, b"1", 0);
+    }
+    let page = |after: &str, limit| {
+        let level = |topic| str::split(topic, '/').next().filter(|name| *name > after);
+        let subtrees = node.topics.subtrees("", after, &level, limit, 0).into_iter();
+        Vec::from_iter(subtrees.map(|(name, subtree)| (name, subtree.messages)))
+    };
+    for limit in 1..5 {
+        let mut pages = page("", limit);
+        while let Some(next) = pages.last().map(|(last, _)| page(last, limit)).filter(|it| !it.is_empty()) {
+            pages.extend(next);
+        }
+        assert_eq!(pages, page("", usize::MAX));
     }
 }

@@ -143,32 +143,45 @@ impl TopicActivity {
     }
 
     /// Groups the topics that begin with `prefix`, and returns the first `limit` groups by name. `group`
-    /// maps a topic to itself or to an ancestor, or omits it.
+    /// maps a topic to itself or to an ancestor, or omits it. It must omit the topics below `first`.
     pub fn subtrees<'t>(
         &'t self,
         prefix: &str,
+        first: &str,
         group: &dyn Fn(&'t str) -> Option<&'t str>,
         limit: usize,
         now_ms: u64,
     ) -> BTreeMap<&'t str, SubtreeActivity<'t>> {
         let mut groups = BTreeMap::<&str, SubtreeActivity<'_>>::new();
-        // A group's topics need not be adjacent: `a-b` sorts between `a` and `a/b`.
-        for (topic, record) in self.0.with_prefix(prefix) {
-            let Some(name) = group(topic) else { continue };
-            if groups.len() == limit && groups.last_key_value().is_some_and(|(last, _)| name > *last) {
-                continue;
+        let add =
+            |groups: &mut BTreeMap<&'t str, SubtreeActivity<'t>>, topic: &'t str, record: &'t TopicRecord| {
+                let Some(name) = group(topic) else { return };
+                let subtree = groups.entry(name).or_default();
+                match name.len() == topic.len() {
+                    true => subtree.record = Some(record),
+                    false => subtree.has_children = true,
+                }
+                subtree.messages += record.messages;
+                subtree.rate += record.rate(now_ms);
+                subtree.last_ms = subtree.last_ms.max(record.last_ms);
+                if groups.len() > limit {
+                    groups.pop_last();
+                }
+            };
+        for (topic, record) in self.0.with_prefix(prefix, first) {
+            let last = groups.last_key_value().map(|(last, _)| *last).filter(|_| groups.len() == limit);
+            if let Some(last) = last.filter(|last| *last < topic) {
+                // A group's topics need not be adjacent: `a-b` sorts between `a` and `a/b`.
+                let ends = last.match_indices(|letter| letter < '/').map(|(at, _)| at).chain([last.len()]);
+                for parent in ends.filter(|end| *end >= prefix.len()).map(|end| format!("{}/", &last[..end]))
+                {
+                    self.0
+                        .with_prefix(&parent, topic)
+                        .for_each(|(topic, record)| add(&mut groups, topic, record));
+                }
+                break;
             }
-            let subtree = groups.entry(name).or_default();
-            match name.len() == topic.len() {
-                true => subtree.record = Some(record),
-                false => subtree.has_children = true,
-            }
-            subtree.messages += record.messages;
-            subtree.rate += record.rate(now_ms);
-            subtree.last_ms = subtree.last_ms.max(record.last_ms);
-            if groups.len() > limit {
-                groups.pop_last();
-            }
+            add(&mut groups, topic, record);
         }
         groups
     }

@@ -25,6 +25,8 @@ use std::slice;
 const WIDTH_MAX: usize = 32;
 /// A node narrower than this is merged with a sibling, if the result is small enough.
 const WIDTH_MIN: usize = WIDTH_MAX / 4;
+/// A seek passes up to this many entries before it searches from the root.
+const NEAR: usize = 2 * WIDTH_MAX;
 
 /// A copy-on-write ordered map. Clones share all unmodified nodes.
 #[derive(Clone)]
@@ -98,7 +100,7 @@ impl<K, V, P: PointerKind> SharedMap<K, V, P> {
 
     /// All entries, in order.
     pub fn iter(&self) -> Iter<'_, K, V, P> {
-        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
+        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter(), seek_distance: 0 };
         iter.descend(&self.root);
         iter
     }
@@ -110,7 +112,7 @@ impl<K, V, P: PointerKind> SharedMap<K, V, P> {
 
     /// Iterates from the first key for which `order` does not return [`Ordering::Less`].
     pub fn iter_from(&self, order: impl Fn(&K) -> Ordering) -> Iter<'_, K, V, P> {
-        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
+        let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter(), seek_distance: 0 };
         let mut node = &*self.root;
         loop {
             match node {
@@ -128,15 +130,27 @@ impl<K, V, P: PointerKind> SharedMap<K, V, P> {
         }
     }
 
-    /// Advances `iter` to the first key for which `order` does not return [`Ordering::Less`]. Has a
-    /// fast path for a key in the current leaf.
+    /// Advances `iter` to the first key for which `order` does not return [`Ordering::Less`].
+    ///
+    /// Comparing a key is mostly a cache miss, so the search begins at the distance of the previous seek, and goes
+    /// on one key at a time. Only a distant key is searched from the root.
     pub(crate) fn seek<'m>(&'m self, iter: &mut Iter<'m, K, V, P>, order: impl Fn(&K) -> Ordering) {
-        let rest = iter.leaf.as_slice();
-        if rest.last().is_some_and(|(key, _)| order(key).is_ge()) {
-            iter.leaf = rest[rest.partition_point(|(key, _)| order(key).is_lt())..].iter();
-        } else {
-            *iter = self.iter_from(order);
+        let is_before = |(key, _): &(K, V)| order(key).is_lt();
+        let (mut skipped, skipped_max) = (0, if iter.seek_distance < NEAR { NEAR } else { 1 });
+        while skipped < skipped_max && iter.peek_key().is_some() {
+            let rest = iter.leaf.as_slice();
+            let (guessed, beyond) = rest.split_at(iter.seek_distance.saturating_sub(skipped).min(rest.len()));
+            let mut count = guessed.iter().rposition(is_before).map_or(0, |index| index + 1);
+            if count == guessed.len() {
+                count += beyond.iter().take_while(|entry| is_before(entry)).count();
+            }
+            (iter.leaf, skipped) = (rest[count..].iter(), skipped + count);
+            if count < rest.len() {
+                iter.seek_distance = skipped;
+                return;
+            }
         }
+        *iter = Iter { seek_distance: NEAR, ..self.iter_from(order) };
     }
 
     /// The value of the key for which `order` returns [`Ordering::Equal`].
@@ -376,9 +390,24 @@ pub struct Iter<'m, K, V, P: PointerKind = RcPointer> {
     /// For each ancestor of the current leaf, the children that are still to be visited.
     ancestors: Vec<slice::Iter<'m, ChildEntry<K, V, P>>>,
     leaf: slice::Iter<'m, (K, V)>,
+    /// The number of entries that the last [`SharedMap::seek`] has skipped, or at least [`NEAR`].
+    seek_distance: usize,
 }
 
 impl<'m, K, V, P: PointerKind> Iter<'m, K, V, P> {
+    /// The key of the next entry.
+    pub(crate) fn peek_key(&mut self) -> Option<&'m K> {
+        loop {
+            if let Some((key, _)) = self.leaf.as_slice().first() {
+                return Some(key);
+            }
+            match self.ancestors.last_mut()?.next() {
+                Some((_, node)) => self.descend(node),
+                None => drop(self.ancestors.pop()),
+            }
+        }
+    }
+
     /// Descends to the leftmost leaf of `node`.
     fn descend(&mut self, mut node: &'m MapNode<K, V, P>) {
         loop {
@@ -399,15 +428,8 @@ impl<'m, K, V, P: PointerKind> Iterator for Iter<'m, K, V, P> {
     type Item = (&'m K, &'m V);
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some((key, value)) = self.leaf.next() {
-                return Some((key, value));
-            }
-            match self.ancestors.last_mut()?.next() {
-                Some((_, node)) => self.descend(node),
-                None => drop(self.ancestors.pop()),
-            }
-        }
+        self.peek_key()?;
+        self.leaf.next().map(|(key, value)| (key, value))
     }
 }
 

@@ -14,6 +14,7 @@ use crate::message::dead_letters::{self, DeadLetter};
 use crate::shard::ShardState;
 pub use crate::shard::stuck_messages::{QueuedMessageId, StuckMessage};
 use crate::topic::TopicFilter;
+use crate::topic::name::DEAD_LETTER_LEVEL;
 pub use crate::view::entries::{
     ClientEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectCandidate, SessionEntry,
     SharedGroupEntry,
@@ -66,7 +67,17 @@ impl<'n> NodeBrowser<'n> {
 
     /// The sessions whose home shards the node leads.
     pub fn sessions(&self) -> impl Iterator<Item = SessionEntry<'n>> {
-        self.shards.iter().flat_map(|&(state, time)| state.session_entries(time))
+        self.shards.iter().flat_map(|&(state, time)| state.session_entries("", time))
+    }
+
+    /// The number of [`Self::sessions`], without a scan.
+    pub fn session_count(&self) -> u64 {
+        self.shards.iter().map(|(state, _)| state.client_session_count()).sum()
+    }
+
+    /// For each shard, its [`Self::sessions`] by client identifier, from `first` on. Skips the others by an index.
+    pub fn sessions_from(&self, first: &str) -> impl Iterator<Item = impl Iterator<Item = SessionEntry<'n>>> {
+        self.shards.iter().map(move |&(state, time)| state.session_entries(first, time))
     }
 
     /// The session of `client` and its stored subscriptions, found by an index.
@@ -111,9 +122,29 @@ impl<'n> NodeBrowser<'n> {
     /// The retained messages that match `filter`, or all of them. Expired messages are omitted.
     pub fn retained(&self, filter: Option<&TopicFilter>) -> impl Iterator<Item = &'n Message> {
         self.shards.iter().flat_map(move |&(state, time)| {
-            state
-                .retained_matching(filter)
-                .filter(move |message| !message.is_expired(time) && !message.topic.is_dead_letter())
+            state.retained_matching(filter).filter(move |message| is_listed(message, time))
+        })
+    }
+
+    /// The number of [`Self::retained`] messages outside `$SYS`, without a scan of them. It includes an expired
+    /// message until its shard has removed it.
+    pub fn retained_count(&self) -> u64 {
+        let filter = TopicFilter::parse(&format!("{DEAD_LETTER_LEVEL}/#").into()).expect("a valid filter");
+        let count = |state: &ShardState| {
+            state.client_retained_count() - state.retained_matching(Some(&filter)).count()
+        };
+        self.shards.iter().map(|(state, _)| count(state) as u64).sum()
+    }
+
+    /// For each shard, its [`Self::retained`] messages whose topics begin with `prefix` and follow `after`. They are
+    /// sorted by topic, with those that begin with `$` last. Skips the others by an index.
+    pub fn retained_after<'b>(
+        &'b self,
+        prefix: &'b str,
+        after: Option<&'b str>,
+    ) -> impl Iterator<Item = impl Iterator<Item = &'b Message>> {
+        self.shards.iter().map(move |&(state, time)| {
+            state.retained_after(prefix, after).filter(move |message| is_listed(message, time))
         })
     }
 
@@ -134,4 +165,8 @@ impl<'n> NodeBrowser<'n> {
     pub fn filters(&self) -> impl Iterator<Item = &'n TopicFilter> {
         self.shards.iter().flat_map(|&(state, _)| state.filters()).chain(self.gateway.clean_filters())
     }
+}
+
+fn is_listed(retained: &Message, time: WallTime) -> bool {
+    !retained.is_expired(time) && !retained.topic.is_dead_letter()
 }

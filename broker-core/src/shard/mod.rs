@@ -31,6 +31,7 @@ pub(crate) mod retained_op;
 pub mod session;
 mod session_map;
 pub mod session_state;
+mod session_totals;
 mod shard_set;
 mod shared_subscriptions;
 mod snapshot;

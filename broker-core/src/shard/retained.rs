@@ -31,6 +31,8 @@ pub(super) struct RetainedMessages {
     by_topic: RetainedTopics<Offset>,
     /// The total size of the retained messages.
     bytes: u64,
+    /// The number of retained messages under `$SYS`.
+    system_count: usize,
     writes: RetainedWrites,
     /// The checksum of the different payload that each retained message has replaced, from feature level 5 on.
     pub(super) replaced: SharedMap<Offset, u32>,
@@ -39,7 +41,7 @@ pub(super) struct RetainedMessages {
 impl RetainedMessages {
     pub(super) fn new() -> Self {
         let (writes, replaced) = Default::default();
-        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes, replaced }
+        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, system_count: 0, writes, replaced }
     }
 
     /// Rebuilds the retained messages from a snapshot, and schedules their expiry. `None` if one of
@@ -64,6 +66,10 @@ impl RetainedMessages {
 
     pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {
         &self.by_topic
+    }
+
+    pub(super) fn system_count(&self) -> usize {
+        self.system_count
     }
 
     pub(super) fn source<'a>(
@@ -299,6 +305,8 @@ impl RetainedMessages {
             bytes += message.size();
         }
         assert_eq!(self.bytes, bytes, "total size of retained messages");
+        let system = self.by_topic.iter().filter(|(topic, _)| topic.is_system());
+        assert_eq!(self.system_count, system.count(), "number of retained messages under $SYS");
         assert_eq!(self.writes.stored_at.len(), dated, "a write time outlived its retained message");
         assert_eq!(self.replaced.len(), replacing, "a checksum outlived its retained message");
     }
@@ -312,6 +320,7 @@ impl RetainedMessages {
     ) {
         let message = messages.get(offset);
         self.bytes += message.size();
+        self.system_count += usize::from(topic.is_system());
         deadlines.schedule(message.expires_at, || TimeoutAction::Retained(topic.clone(), offset));
         self.by_topic.set(topic, offset);
     }
@@ -320,6 +329,7 @@ impl RetainedMessages {
         let Some(offset) = self.by_topic.remove(topic) else { return };
         let message = messages.get(offset);
         self.bytes -= message.size();
+        self.system_count -= usize::from(topic.is_system());
         deadlines.cancel(message.expires_at, || TimeoutAction::Retained(topic.clone(), offset));
         self.writes.stored_at.remove(&offset);
         self.replaced.remove(&offset);

@@ -1,6 +1,7 @@
 //! A copy-on-write map of per-session state. Values can be large, so each is reference-counted
 //! separately: while a snapshot shares the map, a change clones the value of only one session.
 
+use super::session_totals::{SessionTotals, TotalsCache};
 use crate::base::ids::SessionId;
 use crate::base::shared_map::{Iter, MapCursor, PointerKind as _, RcPointer, SharedMap};
 use serde::{Deserialize, Serialize};
@@ -10,8 +11,8 @@ use std::rc::Rc;
 
 /// A value per session, ordered by session ID (`SessionId`).
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(bound(deserialize = "T: Clone + Deserialize<'de>"))]
-pub(super) struct SessionMap<T>(SharedMap<SessionId, Rc<T>>);
+#[serde(transparent, bound(deserialize = "T: Clone + Deserialize<'de>"))]
+pub(super) struct SessionMap<T>(SharedMap<SessionId, Rc<T>>, #[serde(skip)] TotalsCache);
 
 impl<T> SessionMap<T> {
     pub(super) fn get(&self, session: &SessionId) -> Option<&T> {
@@ -45,27 +46,47 @@ impl<T> SessionMap<T> {
     }
 }
 
+impl<T> SessionMap<T>
+where
+    SessionTotals: for<'t> From<&'t T>,
+{
+    /// The sum over all sessions. It reads only those near a session that has changed since the last call.
+    pub(super) fn totals(&self) -> SessionTotals {
+        self.1.total(|first| self.iter_from(first).map(|(session, value)| (*session, value.into())))
+    }
+
+    /// The sessions that have queued messages, and some that are near them.
+    pub(super) fn near_messages(&self) -> impl Iterator<Item = (&SessionId, &T)> {
+        self.totals();
+        self.1.ranges_with_messages().into_iter().flat_map(|(first, count)| self.iter_from(first).take(count))
+    }
+}
+
 impl<T: Clone> SessionMap<T> {
     pub(super) fn get_mut(&mut self, session: &SessionId) -> Option<&mut T> {
+        self.1.invalidate(*session);
         self.0.get_mut(session).map(RcPointer::make_mut)
     }
 
     pub(super) fn get_or_insert_with(&mut self, session: SessionId, make: impl FnOnce() -> T) -> &mut T {
+        self.1.invalidate(session);
         Rc::make_mut(self.0.get_or_insert_with(&session, || Rc::new(make())))
     }
 
     pub(super) fn insert(&mut self, session: SessionId, value: T) {
+        self.1.invalidate(session);
         self.0.insert(session, Rc::new(value));
     }
 
     pub(super) fn remove(&mut self, session: &SessionId) -> Option<T> {
+        self.1.invalidate(*session);
         self.0.remove(session).map(Rc::unwrap_or_clone)
     }
 }
 
 impl<T> Default for SessionMap<T> {
     fn default() -> Self {
-        SessionMap(SharedMap::new())
+        SessionMap(SharedMap::new(), TotalsCache::default())
     }
 }
 

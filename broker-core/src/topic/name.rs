@@ -78,10 +78,15 @@ impl TopicName {
     /// Whether only the broker may publish to this topic. As an exception within `$SYS`, a mosquitto
     /// bridge may publish its state under `$SYS/broker/connection/`.
     pub(crate) fn is_reserved(&self) -> bool {
-        if !self.is_dollar() || self.levels().next() != Some("$SYS") {
+        if !self.is_system() {
             return self.is_dead_letter();
         }
         !self.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
+    }
+
+    /// Whether the first level is `$SYS`.
+    pub fn is_system(&self) -> bool {
+        self.is_dollar() && self.levels().next() == Some("$SYS")
     }
 
     pub(crate) fn is_dead_letter(&self) -> bool {

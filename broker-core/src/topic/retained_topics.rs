@@ -1,5 +1,7 @@
 //! The index of retained messages: a map from topic to value, searched by filter on each subscribe.
 
+mod listing;
+
 use super::{TopicFilter, TopicName};
 use crate::base::shared_map::{MapCursor, SharedMap};
 use serde::Serialize;
@@ -122,7 +124,10 @@ impl PartialOrd for LevelOrderedTopic {
 
 /// Compares two topics bytewise, except that `/` sorts before every other byte.
 pub(crate) fn by_levels(left: &str, right: &str) -> Ordering {
-    let (left, right) = (left.as_bytes(), right.as_bytes());
+    by_level_bytes(left.as_bytes(), right.as_bytes())
+}
+
+fn by_level_bytes(left: &[u8], right: &[u8]) -> Ordering {
     let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
     let same = 8 * words.take_while(|(left, right)| left == right).count();
     let (left, right) = (&left[same..], &right[same..]);

@@ -78,6 +78,18 @@ fn ascending_inserts_fill_nodes_and_removals_free_them() {
 }
 
 #[test]
+fn a_seek_finds_the_same_key_as_a_search_from_the_root() {
+    let map: SharedMap<u32, ()> = (0..40_000).map(|key| (key * 7_919 % 120_011, ())).collect();
+    for distance in [1, 2, 30, 100, 2_500, 50_000] {
+        let mut iter = map.iter();
+        for wanted in (0..170_000).step_by(distance) {
+            map.seek(&mut iter, |key| key.cmp(&wanted));
+            assert_eq!(iter.peek_key(), map.iter_from(|key| key.cmp(&wanted)).peek_key(), "{wanted}");
+        }
+    }
+}
+
+#[test]
 fn serializes_like_btree_map() {
     let model: BTreeMap<u16, u8> = (0..100).map(|key| (key * 7, 3)).collect();
     let map: SharedMap<u16, u8> = model.clone().into_iter().collect();

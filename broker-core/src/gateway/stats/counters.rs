@@ -8,7 +8,7 @@ use crate::event::Event;
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::{Health, HealthLog};
-use crate::view::{NodeCounters, NodeLatencies};
+use crate::view::{NodeCounters, NodeLatencies, ShardStats};
 
 /// The traffic counters and latency histograms of a node.
 #[derive(Debug, Default)]
@@ -142,8 +142,8 @@ impl LedShardTotals {
     /// Returns the totals of one shard.
     pub(crate) fn of(state: &ShardState) -> Self {
         let (sessions, messages) = state.counts();
-        let (away, subscriptions, _) = state.totals();
-        let retained = state.client_retained_count();
+        let ShardStats { away, subscriptions, retained, .. } = state.view();
+        let [away, subscriptions, retained] = [away, subscriptions, retained].map(|count| count as usize);
         LedShardTotals { shards: 1, sessions, away, subscriptions, messages, retained }
     }
 

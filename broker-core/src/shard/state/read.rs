@@ -105,13 +105,6 @@ impl ShardState {
         (self.sessions.records().len(), self.topics.messages.len())
     }
 
-    /// The number of disconnected sessions, of subscriptions, and of retained messages.
-    pub(crate) fn totals(&self) -> (usize, usize, usize) {
-        let disconnected = self.sessions.records().values().filter(|record| record.gateway.is_none()).count();
-        let subscriptions = self.sessions.records().values().map(|record| record.subscriptions.len()).sum();
-        (disconnected, subscriptions, self.topics.retained.by_topic().len())
-    }
-
     /// The session of a client identifier.
     pub fn session_of(&self, client_id: &str) -> Option<&SessionRecord> {
         self.sessions.find_record(client_id)

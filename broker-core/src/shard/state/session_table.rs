@@ -3,7 +3,6 @@
 use crate::base::ids::{SessionEpoch, SessionId};
 use crate::base::incremental::{ITEM_WORK, StepBudget};
 use crate::base::lazy_box::LazyBox;
-use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
 use crate::base::time::WallTime;
 use crate::shard::deadlines::Deadlines;
@@ -15,7 +14,8 @@ use crate::shard::session::owner::{OwnerClaim, SessionOwner};
 use crate::shard::session_map::SessionMap;
 use crate::shard::shard_set::ShardSet;
 use bytestring::ByteString;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// Session records by session ID and by client identifier.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +24,7 @@ pub(super) struct SessionTable {
     records: SessionMap<SessionRecord>,
     /// The owner of each session. A session that is not listed has no owner yet.
     owners: SharedMap<SessionId, LazyBox<SessionOwner>>,
-    by_client_id: NameIndex,
+    by_client_id: BTreeMap<ByteString, SessionId>,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<SessionId>,
     /// Connected sessions with a retained will message.
@@ -51,7 +51,7 @@ impl SessionTable {
             next_session_id,
             records: SessionMap::default(),
             owners: SharedMap::new(),
-            by_client_id: NameIndex::default(),
+            by_client_id: BTreeMap::new(),
             timed: BTreeSet::new(),
             retained_wills: BTreeSet::new(),
             will_times: WillTimes::default(),
@@ -71,7 +71,7 @@ impl SessionTable {
         let mut table = SessionTable { owners, ..SessionTable::new(next_session_id) };
         for record in records {
             let session = record.session_id;
-            table.by_client_id.insert(&record.client_id, session.0);
+            table.by_client_id.insert(record.client_id.clone(), session);
             record.schedule_timeouts(deadlines);
             table.set_timed(session, record.is_timed());
             table.set_retained_will(session, record.gateway.is_some() && record.has_retained_will());
@@ -117,9 +117,13 @@ impl SessionTable {
 
     /// The session ID of a client identifier.
     pub(super) fn find(&self, client_id: &str) -> Option<SessionId> {
-        let is_match =
-            |number| self.get(SessionId(number)).is_some_and(|record| record.client_id == client_id);
-        self.by_client_id.find(client_id, is_match).map(SessionId)
+        self.by_client_id.get(client_id).copied()
+    }
+
+    /// The session records, by client identifier from `first` on.
+    pub(super) fn by_client_id_from(&self, first: &str) -> impl Iterator<Item = &SessionRecord> + use<'_> {
+        let sessions = self.by_client_id.range::<str, _>((Bound::Included(first), Bound::Unbounded));
+        sessions.map(|(_, session)| &self.records[session])
     }
 
     /// The session record of a client identifier.
@@ -172,7 +176,7 @@ impl SessionTable {
     pub(super) fn create(&mut self, client_id: &ByteString, expiry_s: u32) -> SessionId {
         let session_id = self.next_session_id;
         self.next_session_id = session_id.next();
-        self.by_client_id.insert(client_id, session_id.0);
+        self.by_client_id.insert(client_id.clone(), session_id);
         let record = SessionRecord {
             client_id: client_id.clone(),
             session_id,
@@ -208,7 +212,7 @@ impl SessionTable {
 
     pub(super) fn remove(&mut self, session: SessionId) -> Option<SessionRecord> {
         let record = self.records.remove(&session)?;
-        self.by_client_id.remove(&record.client_id, session.0);
+        self.by_client_id.remove(&record.client_id);
         self.owners.remove(&session);
         self.timed.remove(&session);
         self.retained_wills.remove(&session);
@@ -218,9 +222,10 @@ impl SessionTable {
 
     /// Asserts that the owners and indexes are complete and have no stale entries.
     pub(super) fn check(&self) {
-        let mut by_client_id = NameIndex::default();
+        let mut by_client_id = BTreeMap::new();
         for record in self.records.values() {
-            by_client_id.insert(&record.client_id, record.session_id.0);
+            let other = by_client_id.insert(record.client_id.clone(), record.session_id);
+            assert_eq!(other, None, "{}: a second session", record.client_id);
             assert!(record.session_id < self.next_session_id, "{}: unallocated session ID", record.client_id);
         }
         assert_eq!(self.by_client_id, by_client_id, "index of sessions by client identifier");

@@ -8,7 +8,8 @@ use crate::message::{Message, is_internal};
 use crate::shard::SessionOwner;
 use crate::shard::queue::QueueSlot;
 use crate::shard::session::{NEVER_S, SessionRecord};
-use crate::shard::session_state::overflow;
+use crate::shard::session_state::{SessionShardState, overflow};
+use crate::shard::session_totals::SessionTotals;
 use crate::topic::TopicFilter;
 use crate::view::entries::{QueueEntry, SessionEntry, SharedGroupEntry};
 use crate::view::{
@@ -25,16 +26,9 @@ impl ShardState {
     /// The shard's totals. Replication lag is left unset, because only the leader's Raft group
     /// knows it.
     pub(crate) fn view(&self) -> ShardStats {
-        let (mut sessions, mut away, mut subscriptions) = (0, 0, 0);
-        for record in self.client_sessions() {
-            sessions += 1;
-            away += u64::from(record.gateway.is_none());
-            subscriptions += record.subscriptions.len() as u64;
-        }
-        let queues = self.topics.session_states.by_session().values().filter(|it| !is_archive(&it.client_id));
-        let backlogs = queues.map(|session_state| session_state.queue.backlog());
-        let (queued_messages, queued_bytes) = backlogs
-            .fold((0, 0), |(messages, bytes), (count, size)| (messages + u64::from(count), bytes + size));
+        let SessionTotals { sessions, away, subscriptions, .. } = self.sessions.records().totals();
+        let SessionTotals { queued_messages, queued_bytes, .. } =
+            self.topics.session_states.by_session().totals();
         ShardStats {
             sessions,
             away,
@@ -50,9 +44,7 @@ impl ShardState {
 
     /// The number of retained messages outside `$SYS`.
     pub(crate) fn client_retained_count(&self) -> usize {
-        let mut system = 0;
-        self.topics.retained.by_topic().for_each_match(&system_topics(), |_, _| system += 1);
-        self.topics.retained.by_topic().len() - system
+        self.topics.retained.by_topic().len() - self.topics.retained.system_count()
     }
 
     /// The user who owns the session of `client`.
@@ -67,19 +59,11 @@ impl ShardState {
     pub(crate) fn fullest(&self) -> Option<FullestQueue> {
         let percent =
             |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100);
-        let waiting = self
-            .topics
-            .session_states
-            .by_session()
-            .values()
-            .filter(|session_state| session_state.queue.backlog().0 > 0);
+        let SessionTotals { longest, largest, .. } = self.topics.session_states.by_session().totals();
         let limits = overflow::limits(&self.topics.messages, &self.context.limits);
-        let used = waiting.map(|session_state| {
-            let (messages, bytes) = session_state.queue.backlog();
-            let of_messages = percent(messages.into(), limits.queue_messages_max.into());
-            (of_messages.max(percent(bytes, limits.queue_bytes_max)) as u8, &session_state.client_id)
-        });
-        used.max().map(|(percent, client)| FullestQueue { client: client.clone(), percent })
+        let used = [(longest?, limits.queue_messages_max.into()), (largest?, limits.queue_bytes_max)];
+        let used = used.into_iter().map(|((size, client), limit)| (percent(size, limit) as u8, client));
+        used.max().map(|(percent, client)| FullestQueue { client, percent })
     }
 
     /// The sessions whose home is this shard, and other sessions with messages queued here,
@@ -159,9 +143,18 @@ impl ShardState {
         }
     }
 
-    /// The sessions of clients, when the shard's clock shows `time`.
-    pub(crate) fn session_entries(&self, time: WallTime) -> impl Iterator<Item = SessionEntry<'_>> {
-        let records = self.sessions.records().values().filter(|record| !is_internal(&record.client_id));
+    /// The number of the sessions of clients.
+    pub(crate) fn client_session_count(&self) -> u64 {
+        self.sessions.records().totals().sessions
+    }
+
+    /// The sessions of clients, by identifier from `first` on, when the shard's clock shows `time`.
+    pub(crate) fn session_entries<'s>(
+        &'s self,
+        first: &str,
+        time: WallTime,
+    ) -> impl Iterator<Item = SessionEntry<'s>> + use<'s> {
+        let records = self.sessions.by_client_id_from(first).filter(|record| !is_internal(&record.client_id));
         records.map(move |record| self.session_entry(record, time))
     }
 
@@ -176,7 +169,7 @@ impl ShardState {
     }
 
     pub(crate) fn queue_entries(&self) -> impl Iterator<Item = QueueEntry<'_>> {
-        self.topics.session_states.by_session().values().filter_map(|session_state| {
+        self.topics.session_states.by_session().near_messages().filter_map(|(_, session_state)| {
             let (messages, bytes) = session_state.queue.backlog();
             let entry = QueueEntry { client: &session_state.client_id, messages: messages.into(), bytes };
             (messages > 0 && !is_internal(entry.client)).then_some(entry)
@@ -200,8 +193,9 @@ impl ShardState {
     ///
     /// The list ends before the first message that is only on disk, and requests it for the next call.
     pub(crate) fn queued_for<'s>(&'s self, client: &str) -> impl Iterator<Item = (&'s Message, QoS)> {
-        let own = self.session_states().filter(move |(_, session_state)| *session_state.client_id == *client);
-        let slots = own.flat_map(move |(session, session_state)| {
+        let queues = self.topics.session_states.by_session().near_messages();
+        let own = queues.filter(move |(_, session_state)| *session_state.client_id == *client);
+        let slots = own.flat_map(move |(&session, session_state)| {
             let slots = session_state.queue.scan(session_state.queue.base());
             slots.take_while(move |(position, _)| !self.request_if_uncached(session, *position))
         });
@@ -221,6 +215,16 @@ impl ShardState {
             None => retained.by_topic().iter().map(|(_, offset)| *offset).collect(),
         };
         offsets.into_iter().map(|offset| &**self.topics.messages.get(offset))
+    }
+
+    /// The retained messages whose topics begin with `prefix` and follow `after`, in the order of listings.
+    pub(crate) fn retained_after<'s>(
+        &'s self,
+        prefix: &'s str,
+        after: Option<&'s str>,
+    ) -> impl Iterator<Item = &'s Message> {
+        let offsets = self.topics.retained.by_topic().listed(prefix, after);
+        offsets.map(|(_, offset)| &**self.topics.messages.get(*offset))
     }
 
     fn session_entry<'s>(&'s self, record: &'s SessionRecord, time: WallTime) -> SessionEntry<'s> {
@@ -245,5 +249,28 @@ impl ShardState {
             offline_ms,
             subscriptions: record.subscriptions.len() as u64,
         }
+    }
+}
+
+impl From<&SessionRecord> for SessionTotals {
+    fn from(record: &SessionRecord) -> Self {
+        if is_internal(&record.client_id) {
+            return SessionTotals::default();
+        }
+        let (away, subscriptions) = (record.gateway.is_none().into(), record.subscriptions.len() as u64);
+        SessionTotals { sessions: 1, away, subscriptions, ..SessionTotals::default() }
+    }
+}
+
+impl From<&SessionShardState> for SessionTotals {
+    fn from(state: &SessionShardState) -> Self {
+        let (messages, bytes) = state.queue.backlog();
+        if messages == 0 {
+            return SessionTotals::default();
+        }
+        let [longest, largest] = [messages.into(), bytes].map(|size| Some((size, state.client_id.clone())));
+        let (queued_messages, queued_bytes) =
+            if is_archive(&state.client_id) { (0, 0) } else { (messages.into(), bytes) };
+        SessionTotals { queued_messages, queued_bytes, longest, largest, ..SessionTotals::default() }
     }
 }

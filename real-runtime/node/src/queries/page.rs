@@ -1,5 +1,6 @@
 //! Cursor pagination. A cursor encodes the sort key of the last item of a page, so the following
-//! pages neither repeat nor skip items when others are added or removed.
+//! pages neither repeat nor skip items when others are added or removed. It also carries the total, so that
+//! only the first page has to count the items.
 
 use super::InvalidQuery;
 use base64::Engine as _;
@@ -19,6 +20,8 @@ pub struct Pager<K> {
     pub limit: usize,
     /// The key of the last item of the previous page.
     pub after: Option<K>,
+    /// The total of the previous page. If it is known, the members need not count their items.
+    pub total: Option<u64>,
 }
 
 /// One member's candidate items for a page of a cluster-wide list.
@@ -36,6 +39,16 @@ impl<T> PartialPage<T> {
 }
 
 impl<K: Ord> Pager<K> {
+    /// The first page.
+    pub fn first(limit: usize) -> Self {
+        Pager { limit, after: None, total: None }
+    }
+
+    /// The same page, with keys that borrow from the items and so need no allocation.
+    pub fn borrowed<'k, B>(&'k self, borrow: impl FnOnce(&'k K) -> B) -> Pager<B> {
+        Pager { limit: self.limit, after: self.after.as_ref().map(borrow), total: self.total }
+    }
+
     /// Selects one member's candidates from `items`, in memory proportional to the limit. One item
     /// beyond the limit shows whether another page follows.
     pub fn partial<T>(&self, items: impl Iterator<Item = T>, key: impl Fn(&T) -> K) -> PartialPage<T> {
@@ -60,7 +73,8 @@ impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
                 InvalidQuery("`cursor` is invalid; pass the `next_cursor` of the previous page".to_owned())
             })
         };
-        Ok(Pager { limit, after: cursor.filter(|cursor| !cursor.is_empty()).map(decode).transpose()? })
+        let (after, total) = cursor.filter(|cursor| !cursor.is_empty()).map(decode).transpose()?.unzip();
+        Ok(Pager { limit, after, total })
     }
 
     /// Selects the page from the candidates of all members. Items with equal keys count once.
@@ -72,17 +86,22 @@ impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
         }
         items.sort_by_cached_key(&key);
         items.dedup_by_key(|item| key(item));
-        List { total, ..self.page(items, key) }
+        self.page_of(items, self.total.unwrap_or(total), key)
     }
 
     /// Selects the page from `items`, which may be in any order. The total is their number.
-    pub fn page<T>(&self, mut items: Vec<T>, key: impl Fn(&T) -> K) -> List<T> {
+    pub fn page<T>(&self, items: Vec<T>, key: impl Fn(&T) -> K) -> List<T> {
         let total = items.len() as u64;
+        self.page_of(items, total, key)
+    }
+
+    /// Selects the page from `items`, which are candidates from a list of `total` items.
+    pub fn page_of<T>(&self, mut items: Vec<T>, total: u64, key: impl Fn(&T) -> K) -> List<T> {
         items.retain(|item| self.after.as_ref().is_none_or(|after| key(item) > *after));
         items.sort_by_cached_key(&key);
         let last = (items.len() > self.limit).then(|| key(&items[self.limit - 1]));
         items.truncate(self.limit);
-        let next_cursor = last.map(|last| URL_SAFE_NO_PAD.encode(to_json(&last).to_string()));
+        let next_cursor = last.map(|last| URL_SAFE_NO_PAD.encode(to_json(&(last, total)).to_string()));
         List { items, total, next_cursor, is_complete: true }
     }
 }

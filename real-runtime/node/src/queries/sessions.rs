@@ -84,11 +84,18 @@ impl ShardRead for ListSessions {
 impl ListSessions {
     pub fn run(self, browser: &NodeBrowser<'_>, node: u32) -> PartialPage<(SessionKey, SessionSummary)> {
         let search = self.search.into_matcher();
-        let found = browser.sessions().filter(|session| {
+        let is_wanted = |session: &SessionEntry<'_>| {
             search.includes([session.client])
                 && self.user.as_deref().is_none_or(|user| session.user == Some(user))
-        });
+        };
         let groups = browser.groups().filter(|group| self.user.is_none() && search.includes([&*group.name]));
+        let groups = Vec::from_iter(groups.map(SessionRow::Group));
+        let total = groups.len() as u64
+            + match self.pager.total {
+                Some(_) => 0,
+                None if search.search.is_empty() && self.user.is_none() => browser.session_count(),
+                None => browser.sessions().filter(is_wanted).count() as u64,
+            };
         let key = |row: &SessionRow<'_>| {
             let name = match row {
                 SessionRow::Session(session) => session.client,
@@ -96,8 +103,17 @@ impl ListSessions {
             };
             (!self.lengths.get(name).copied().unwrap_or(0), name.to_owned(), node)
         };
-        let rows = found.map(SessionRow::Session).chain(groups.map(SessionRow::Group));
-        self.pager.partial(rows, key).map(|row| match &row {
+        let ranked =
+            self.lengths.keys().filter_map(|client| Some(browser.session(client)?.0)).filter(is_wanted);
+        // The other sessions follow by name. The first of them may be the last item of the previous page.
+        let first =
+            self.pager.after.as_ref().filter(|after| after.0 == u64::MAX).map_or("", |after| &after.1);
+        let others = browser.sessions_from(first).flat_map(|sessions| {
+            let unranked = sessions.filter(|session| !self.lengths.contains_key(session.client));
+            unranked.filter(is_wanted).take(self.pager.limit + 2)
+        });
+        let rows = ranked.chain(others).map(SessionRow::Session).chain(groups);
+        PartialPage { total, ..self.pager.partial(rows, key) }.map(|row| match &row {
             SessionRow::Session(session) => (key(&row), summary(*session, node)),
             SessionRow::Group(group) => (key(&row), group_summary(group)),
         })

@@ -44,7 +44,8 @@ impl ListTopicLevel {
             let is_later = self.pager.after.as_deref().is_none_or(|after| name > after);
             (is_later && matcher.includes([name])).then_some(name)
         };
-        let subtrees = topics.subtrees(&prefix, &group, self.pager.limit + 1, now_ms).into_iter();
+        let first = self.pager.after.as_deref().unwrap_or_default();
+        let subtrees = topics.subtrees(&prefix, first, &group, self.pager.limit + 1, now_ms).into_iter();
         let nodes = subtrees.map(|(topic, subtree)| TopicNode {
             topic: topic.to_owned(),
             has_children: subtree.has_children,

@@ -49,15 +49,25 @@ impl ListRetained {
         let filter = self.filter.as_deref().map(parse_filter).transpose()?;
         let search = self.search.into_matcher();
         let hides_system = filter.is_none() && search.search.is_empty();
-        let found = browser.retained(filter.as_ref()).filter(|message| {
-            !(hides_system && message.topic.levels().next() == Some("$SYS"))
+        let is_wanted = |message: &&Message| {
+            !(hides_system && message.topic.is_system())
+                && filter.as_ref().is_none_or(|filter| filter.matches(&message.topic))
                 && search.includes([message.topic.as_str(), &*message.publisher])
-        });
-        // Borrowed keys avoid an allocation for each of possibly millions of messages.
-        let after = self.pager.after.as_ref().map(|(_, topic)| topic_key(topic));
-        let pager = Pager { limit: self.pager.limit, after };
-        let page = pager.partial::<&Message>(found, |&message| topic_key(message.topic.as_str()));
-        Ok(page.map(|message| self.reveal.apply(message)))
+        };
+        let total = match self.pager.total {
+            Some(_) => None,
+            None if hides_system => Some(browser.retained_count()),
+            None => Some(browser.retained(filter.as_ref()).filter(is_wanted).count() as u64),
+        };
+        // `a/#` also matches `a`.
+        let literal = self.filter.as_deref().and_then(|filter| filter.split(['+', '#']).next());
+        let prefix = literal.unwrap_or_default().trim_end_matches('/');
+        let pager = self.pager.borrowed(|(_, topic)| topic_key(topic));
+        let wanted = total.map_or(usize::MAX, |total| total as usize).min(pager.limit + 1);
+        let shards = browser.retained_after(prefix, pager.after.map(|(_, topic)| topic));
+        let found = shards.flat_map(|messages| messages.filter(is_wanted).take(wanted));
+        let items = pager.partial::<&Message>(found, |&message| topic_key(message.topic.as_str())).items;
+        Ok(PartialPage { total: total.unwrap_or(0), items }.map(|message| self.reveal.apply(message)))
     }
 }
 

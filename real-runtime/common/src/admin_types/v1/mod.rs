@@ -44,7 +44,7 @@ pub struct ErrorBody {
 #[schemars(rename = "{T}List")]
 pub struct List<T> {
     pub items: Vec<T>,
-    /// The number of matching items on all pages.
+    /// The number of matching items on all pages. A later page may repeat the count of the first page.
     pub total: u64,
     /// The `cursor` of the next page, or null on the last page.
     pub next_cursor: Option<String>,

@@ -54,14 +54,11 @@ impl DeviceView<'_> {
             });
             has_state && entry.matches(&search)
         });
-        let after = pager.after.as_ref().map(|(is_healthy, client)| (*is_healthy, &**client));
-        let page = Pager { limit: pager.limit, after }
+        let page = pager
+            .borrowed(|(is_healthy, client)| (*is_healthy, &**client))
             .partial(matching, |entry| (entry.problem.is_none(), entry.client))
             .map(|entry| self.describe(entry, 1));
-        List {
-            total: page.total,
-            ..pager.page(page.items, |device| (device.problem.is_none(), device.client.clone()))
-        }
+        pager.page_of(page.items, page.total, |device| (device.problem.is_none(), device.client.clone()))
     }
 
     /// Lists the newest record of each group of problems, by identifier and address.
@@ -72,18 +69,15 @@ impl DeviceView<'_> {
         let rows = matching.filter_map(|group| {
             Some((*group.iter().max_by_key(|entry| (entry.record.last_seen_ms, entry.client))?, group.len()))
         });
-        let after = pager.after.as_ref().map(|(client, address)| (&**client, &**address));
-        let page = Pager { limit: pager.limit, after }
+        let page = pager
+            .borrowed(|(client, address)| (&**client, &**address))
             .partial(rows, |(entry, _)| (entry.client, &*entry.login().address))
             .map(|(entry, identifiers)| Device {
                 user: entry.login().user.as_deref().map(str::to_owned),
                 address: entry.login().address.to_string(),
                 ..self.describe(entry, identifiers)
             });
-        List {
-            total: page.total,
-            ..pager.page(page.items, |device| (device.client.clone(), device.address.clone()))
-        }
+        pager.page_of(page.items, page.total, |device| (device.client.clone(), device.address.clone()))
     }
 
     /// The number of rows of [`Self::problems`].
@@ -131,10 +125,8 @@ impl DeviceView<'_> {
         let (search, used) =
             (search.into_matcher(), self.logins().map(|(user, _)| user).collect::<HashSet<_>>());
         let unused = users.names_after("").filter(|name| !used.contains(name) && search.includes([*name]));
-        let page = Pager { limit: pager.limit, after: pager.after.as_deref() }
-            .partial(unused, |name| *name)
-            .map(str::to_owned);
-        List { total: page.total, ..pager.page(page.items, String::clone) }
+        let page = pager.borrowed(String::as_str).partial(unused, |name| *name).map(str::to_owned);
+        pager.page_of(page.items, page.total, String::clone)
     }
 
     /// The user of each record's last accepted login, with its time and the client identifier.

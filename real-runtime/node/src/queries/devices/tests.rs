@@ -102,7 +102,7 @@ impl Fixture {
 
     /// The client, kind and number of identifiers of each row.
     fn rows(&self) -> String {
-        let list = self.view().problems(SearchTerm::default(), &Pager { limit: 100, after: None });
+        let list = self.view().problems(SearchTerm::default(), &Pager::first(100));
         let rows = list.items.into_iter().map(|device| {
             let problem = device.problem.expect("a problem");
             format!("{} {} {}", device.client, problem.kind, problem.identifiers.expect("a count"))

@@ -84,7 +84,7 @@ async fn remove(
     resends: bool,
 ) -> Result<Json<DeadLettersRemoved>, ApiError> {
     call.audit(json!({ "bridge": selection.bridge, "id": selection.id }));
-    let pager = Pager { limit: 1, after: None };
+    let pager = Pager::first(1);
     let oldest =
         ListDeadLetters { bridge: selection.bridge.clone(), reveal: PayloadVisibility::Nothing, pager };
     let members = call.cluster().read_shards(&oldest).await;

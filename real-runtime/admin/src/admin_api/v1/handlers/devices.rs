@@ -57,7 +57,7 @@ pub(in crate::admin_api::v1) async fn summary(
     }
     // Without their latest traffic, the devices of other members would seem silent.
     call.server.activity.refresh(call.cluster(), FlushScope::All).await;
-    let (users, pager) = (call.node().borrow().password_users(), Pager { limit: 1, after: None });
+    let (users, pager) = (call.node().borrow().password_users(), Pager::first(1));
     Ok(Json(with_view(&call, |view| {
         let unused_users = view.unused_users(&users, SearchTerm::default(), &pager).total;
         let summary = DeviceSummary { problems: view.problem_count() as u64, unused_users };

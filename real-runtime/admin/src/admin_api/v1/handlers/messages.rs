@@ -159,25 +159,23 @@ fn parse_topic(text: &str) -> Result<TopicName, ApiError> {
 }
 
 fn first_matches(filter: String, reveal: PayloadVisibility, limit: usize) -> ListRetained {
-    ListRetained {
-        filter: Some(filter),
-        search: SearchTerm::default(),
-        reveal,
-        pager: Pager { limit, after: None },
-    }
+    ListRetained { filter: Some(filter), search: SearchTerm::default(), reveal, pager: Pager::first(limit) }
 }
 
 async fn read_retained(call: &ApiCall, request: &ListRetained) -> Result<List<MessageDetails>, ApiError> {
     request.filter.as_deref().map(parse_filter).transpose().map_err(ApiError::bad_request)?;
     let members = call.cluster().read_shards(request).await;
-    let largest = members.responses.values().map(|part| part.total).max().unwrap_or(0);
-    let mut list = request.pager.merge(members.responses.into_values(), |message| {
+    let mut parts = Vec::from_iter(members.responses.into_values());
+    if call.cluster().is_federated() {
+        // Every federated node has a copy of every retained message, so only the largest total counts.
+        let mut largest = parts.iter().map(|part| part.total).max();
+        parts.iter_mut().for_each(|part| part.total = largest.take().unwrap_or(0));
+    }
+    let mut list = request.pager.merge(parts.into_iter(), |message| {
         let (is_system, topic) = topic_key(&message.topic);
         (is_system, topic.to_owned())
     });
     let access = call.payload_access();
     list.items.iter_mut().for_each(|message| access.redact_message(message));
-    // Every federated node has a copy of every retained message.
-    let total = if call.cluster().is_federated() { largest.max(list.items.len() as u64) } else { list.total };
-    Ok(List { total, is_complete: members.has_all_shards, ..list })
+    Ok(List { total: list.total.max(list.items.len() as u64), is_complete: members.has_all_shards, ..list })
 }
