@@ -170,8 +170,7 @@ impl Bridges {
             self.runners.iter().map(|runner| (runner.config.name.as_str(), runner.status())).collect_btree();
         let unconfigured = |name: &&str| BridgeStatus { name: (*name).to_owned(), ..BridgeStatus::default() };
         for shard in routing.led_states() {
-            let detached = shard.sessions().filter(|session| session.gateway.is_none());
-            for name in detached.filter_map(|session| session.client_id.strip_prefix(BRIDGE_ID_PREFIX)) {
+            for name in shard.detached_bridges() {
                 all.entry(name).or_insert_with_key(unconfigured).state = BridgeState::Stopped;
             }
             for runner in &self.runners {
@@ -180,11 +179,10 @@ impl Bridges {
                     all.entry(&runner.config.name).or_default().state = BridgeState::Stopped;
                 }
             }
-            for queue in shard.queue_entries() {
-                let Some(name) = queue.client.strip_prefix(BRIDGE_ID_PREFIX) else { continue };
+            for (name, (messages, bytes)) in shard.bridge_queues() {
                 let status = all.entry(name).or_insert_with_key(unconfigured);
-                status.queued_messages += queue.messages;
-                status.queued_bytes += queue.bytes;
+                status.queued_messages += u64::from(messages);
+                status.queued_bytes += bytes;
             }
             for stored in dead_letters::filter("+").iter().flat_map(|all| shard.retained_matching(Some(all)))
             {

@@ -55,10 +55,13 @@ where
         self.1.total(|first| self.iter_from(first).map(|(session, value)| (*session, value.into())))
     }
 
-    /// The sessions that have queued messages, and some that are near them.
-    pub(super) fn near_messages(&self) -> impl Iterator<Item = (&SessionId, &T)> {
+    /// The sessions whose figures are wanted, and some that are near them. `is_wanted` must also hold for a sum.
+    pub(super) fn near(
+        &self,
+        is_wanted: fn(&SessionTotals) -> bool,
+    ) -> impl Iterator<Item = (&SessionId, &T)> {
         self.totals();
-        self.1.ranges_with_messages().into_iter().flat_map(|(first, count)| self.iter_from(first).take(count))
+        self.1.ranges(is_wanted).into_iter().flat_map(|(first, count)| self.iter_from(first).take(count))
     }
 }
 

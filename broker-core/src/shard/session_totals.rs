@@ -20,18 +20,25 @@ pub(super) struct SessionTotals {
     /// The messages in all queues except those of the archive, and their size.
     pub(super) queued_messages: u64,
     pub(super) queued_bytes: u64,
+    /// The queues of bridges that have messages.
+    pub(super) bridge_queues: u64,
     /// The queues with the most messages and the most bytes. `None` if all queues are empty.
     pub(super) longest: Option<(u64, ByteString)>,
     pub(super) largest: Option<(u64, ByteString)>,
 }
 
 impl SessionTotals {
+    pub(super) fn has_messages(&self) -> bool {
+        self.longest.is_some()
+    }
+
     fn add(&mut self, other: &SessionTotals) {
         self.sessions += other.sessions;
         self.away += other.away;
         self.subscriptions += other.subscriptions;
         self.queued_messages += other.queued_messages;
         self.queued_bytes += other.queued_bytes;
+        self.bridge_queues += other.bridge_queues;
         for (own, theirs) in [(&mut self.longest, &other.longest), (&mut self.largest, &other.largest)] {
             if *theirs > *own {
                 own.clone_from(theirs);
@@ -95,11 +102,11 @@ impl TotalsCache {
         total
     }
 
-    /// The first ID and the size of each range that has queued messages. Call after [`TotalsCache::total`].
-    pub(super) fn ranges_with_messages(&self) -> Vec<(SessionId, usize)> {
+    /// The first ID and the size of each range whose sum `is_wanted`. Call after [`TotalsCache::total`].
+    pub(super) fn ranges(&self, is_wanted: fn(&SessionTotals) -> bool) -> Vec<(SessionId, usize)> {
         let ranges = self.0.borrow();
         let sums = ranges.iter().filter_map(|range| Some((range.first, range.sum.as_ref()?)));
-        sums.filter(|(_, sum)| sum.1.longest.is_some()).map(|(first, sum)| (first, sum.0)).collect()
+        sums.filter(|(_, sum)| is_wanted(&sum.1)).map(|(first, sum)| (first, sum.0)).collect()
     }
 }
 

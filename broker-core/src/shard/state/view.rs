@@ -4,7 +4,7 @@ use super::ShardState;
 use crate::base::ids::is_archive;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::message::{Message, is_internal};
+use crate::message::{BRIDGE_ID_PREFIX, Message, is_internal};
 use crate::shard::SessionOwner;
 use crate::shard::queue::QueueSlot;
 use crate::shard::session::{NEVER_S, SessionRecord};
@@ -169,11 +169,29 @@ impl ShardState {
     }
 
     pub(crate) fn queue_entries(&self) -> impl Iterator<Item = QueueEntry<'_>> {
-        self.topics.session_states.by_session().near_messages().filter_map(|(_, session_state)| {
-            let (messages, bytes) = session_state.queue.backlog();
-            let entry = QueueEntry { client: &session_state.client_id, messages: messages.into(), bytes };
-            (messages > 0 && !is_internal(entry.client)).then_some(entry)
-        })
+        self.topics.session_states.by_session().near(SessionTotals::has_messages).filter_map(
+            |(_, session_state)| {
+                let (messages, bytes) = session_state.queue.backlog();
+                let entry = QueueEntry { client: &session_state.client_id, messages: messages.into(), bytes };
+                (messages > 0 && !is_internal(entry.client)).then_some(entry)
+            },
+        )
+    }
+
+    /// The names of the bridges whose session has no connection.
+    pub(crate) fn detached_bridges(&self) -> impl Iterator<Item = &str> {
+        let records = self.sessions.by_client_id_from(BRIDGE_ID_PREFIX);
+        let bridges =
+            records.map_while(|record| Some((record.client_id.strip_prefix(BRIDGE_ID_PREFIX)?, record)));
+        bridges.filter(|(_, record)| record.gateway.is_none()).map(|(name, _)| name)
+    }
+
+    /// The name of each bridge that has queued messages, with their number and size.
+    pub(crate) fn bridge_queues(&self) -> impl Iterator<Item = (&str, (u32, u64))> {
+        let states = self.topics.session_states.by_session().near(|totals| totals.bridge_queues > 0);
+        let queues = states
+            .filter_map(|(_, it)| Some((it.client_id.strip_prefix(BRIDGE_ID_PREFIX)?, it.queue.backlog())));
+        queues.filter(|(_, (messages, _))| *messages > 0)
     }
 
     /// The shared subscriptions with queues. Of the shards in which a filter can match, the first lists it.
@@ -193,7 +211,7 @@ impl ShardState {
     ///
     /// The list ends before the first message that is only on disk, and requests it for the next call.
     pub(crate) fn queued_for<'s>(&'s self, client: &str) -> impl Iterator<Item = (&'s Message, QoS)> {
-        let queues = self.topics.session_states.by_session().near_messages();
+        let queues = self.topics.session_states.by_session().near(SessionTotals::has_messages);
         let own = queues.filter(move |(_, session_state)| *session_state.client_id == *client);
         let slots = own.flat_map(move |(&session, session_state)| {
             let slots = session_state.queue.scan(session_state.queue.base());
@@ -271,6 +289,14 @@ impl From<&SessionShardState> for SessionTotals {
         let [longest, largest] = [messages.into(), bytes].map(|size| Some((size, state.client_id.clone())));
         let (queued_messages, queued_bytes) =
             if is_archive(&state.client_id) { (0, 0) } else { (messages.into(), bytes) };
-        SessionTotals { queued_messages, queued_bytes, longest, largest, ..SessionTotals::default() }
+        let bridge_queues = state.client_id.starts_with(BRIDGE_ID_PREFIX).into();
+        SessionTotals {
+            queued_messages,
+            queued_bytes,
+            bridge_queues,
+            longest,
+            largest,
+            ..SessionTotals::default()
+        }
     }
 }
