@@ -119,7 +119,7 @@ pub mod message {
 }
 
 pub mod probe {
-    pub use crate::probe::{FrameView, ProbeEvent};
+    pub use crate::probe::{BacklogProbe, FrameView, ProbeEvent};
 }
 
 pub mod raft {

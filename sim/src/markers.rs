@@ -1,11 +1,14 @@
 //! Implements the broker core's test hooks: counts the coverage markers that a run reaches, and decides when
 //! a buggify point takes its rare path.
 
+mod backlog_drops;
 mod observer;
 
 pub use observer::ProbeObserver;
 
 use crate::scenario::FaultKind;
+use backlog_drops::BacklogDrops;
+use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::internal::markers::{BuggifyPoint, CoveredVariant, Marker, SimulationHooks};
 use broker_core::internal::probe::ProbeEvent;
@@ -75,6 +78,7 @@ pub(crate) struct CoreHooks {
     failed_audit: RefCell<Option<String>>,
     /// The time of the event that the node is handling.
     now: Cell<Instant>,
+    backlog_drops: RefCell<BacklogDrops>,
     /// Receives the nodes' trace events. Set only while a failed run is replayed to explain the failure.
     observer: Option<Rc<RefCell<dyn ProbeObserver>>>,
 }
@@ -84,7 +88,13 @@ impl CoreHooks {
         CoreHooks { observer: Some(observer), ..CoreHooks::default() }
     }
 
+    /// One `Event::Dropped` for each message on disk that `event` of `node` counts.
+    pub(crate) fn name_drops(&self, node: NodeId, event: &Event) -> Vec<Event> {
+        self.backlog_drops.borrow_mut().take(node, event)
+    }
+
     pub(crate) fn on_start(&self, node: NodeId) {
+        self.backlog_drops.borrow_mut().on_start(node);
         self.observer.iter().for_each(|observer| observer.borrow_mut().on_start(node));
     }
 
@@ -172,6 +182,13 @@ impl SimulationHooks for CoreHooks {
         if let Some((observer, node)) = self.observer.as_ref().zip(self.node.get()) {
             let state = state.downcast_ref().expect("the macro `probe!` shows only the states of shards");
             observer.borrow_mut().on_state(self.now.get(), node, state);
+        }
+    }
+
+    fn record_backlog(&self, probe: Box<dyn Any>) {
+        if let Some(node) = self.node.get() {
+            let probe = probe.downcast().expect("the macro `probe!` reports only this type");
+            self.backlog_drops.borrow_mut().on_probe(node, *probe);
         }
     }
 

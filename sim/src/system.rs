@@ -105,7 +105,14 @@ impl<'a> System for BrokerSystem<'a> {
         }
         let site = self.site(node);
         let mut process = Process::open(
-            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitors[site], node),
+            &mut node_context(
+                world,
+                self.scenario,
+                &mut self.view,
+                &mut self.monitors[site],
+                &self.hooks,
+                node,
+            ),
             self.factory,
             program,
         )?;
@@ -417,7 +424,14 @@ impl<'a> BrokerSystem<'a> {
         let process = self.processes[node.0].as_deref_mut()?;
         Some(action(
             process,
-            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitors[site], node),
+            &mut node_context(
+                world,
+                self.scenario,
+                &mut self.view,
+                &mut self.monitors[site],
+                &self.hooks,
+                node,
+            ),
         ))
     }
 
@@ -565,9 +579,19 @@ fn node_context<'a>(
     scenario: &'a Scenario,
     view: &'a mut ClusterView,
     monitor: &'a mut StateMonitor,
+    hooks: &'a CoreHooks,
     node: Node,
 ) -> NodeContext<'a> {
     let process = world.process(node);
     let (host, context) = world.host_mut(node);
-    NodeContext { process, scenario, spec: &scenario.topology.nodes[node.0], host, context, view, monitor }
+    NodeContext {
+        process,
+        scenario,
+        spec: &scenario.topology.nodes[node.0],
+        host,
+        context,
+        view,
+        monitor,
+        hooks,
+    }
 }

@@ -39,6 +39,11 @@ pub trait SimulationHooks {
     fn record_state(&self, state: &dyn Any) {
         let _ = state;
     }
+
+    /// Records a step of messages on disk. `probe` is a `BacklogProbe`.
+    fn record_backlog(&self, probe: Box<dyn Any>) {
+        drop(probe);
+    }
 }
 
 thread_local! {
@@ -90,6 +95,14 @@ pub(crate) fn probe<P: Any>(step: impl FnOnce() -> Option<P>) {
 
 pub(crate) fn probe_state(state: &dyn Any) {
     HOOKS.with_borrow(|hooks| hooks.iter().for_each(|hooks| hooks.record_state(state)));
+}
+
+pub(crate) fn probe_backlog<P: Any>(step: impl FnOnce() -> P) {
+    HOOKS.with_borrow(|hooks| {
+        if let Some(hooks) = hooks {
+            hooks.record_backlog(Box::new(step()));
+        }
+    });
 }
 
 pub(crate) fn audit(check: impl FnOnce() -> Result<(), String>) {

@@ -108,7 +108,9 @@ pub(crate) use election_timeout::election_ticks;
 #[cfg(feature = "simulation")]
 pub use election_timeout::with_election_ticks;
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{CoveredEnum, audit, is_buggified, probe, probe_state, reach, reach_variant};
+pub(crate) use hooks::{
+    CoveredEnum, audit, is_buggified, probe, probe_backlog, probe_state, reach, reach_variant,
+};
 #[cfg(feature = "simulation")]
 pub use hooks::{HooksGuard, SimulationHooks, install};
 #[cfg(feature = "simulation")]

@@ -3,7 +3,7 @@
 
 use crate::coverage::Coverage;
 use crate::model::{DeliveryStatus, ExpectedSessionPresent, Model, RecordIndex, SessionLifetime};
-use broker_core::event::{DropReason, Event};
+use broker_core::event::DropReason;
 use sim::history::{MessageId, QoS};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,6 @@ pub fn count(model: &Model<'_>, limitations: &BTreeMap<&str, &str>, coverage: &m
         losses.extend(lost.map(|(tag, next)| ((tag, next.client_id), excuse.clone())));
     }
     add_reported_drops(model, &mut losses);
-    add_counted_drops(model, &mut losses);
     for expected in model.expected.iter().filter(|expected| expected.missing != DeliveryStatus::No) {
         let exemption = match (expected.missing, excuse("NoAcknowledgedLoss")) {
             (DeliveryStatus::Excused(_, reason), _) => reported(reason),
@@ -66,26 +65,6 @@ pub(crate) fn of_lost_sessions<'m, 'a>(model: &'m Model<'a>) -> Vec<(MessageId, 
         }
     }
     losses
-}
-
-/// Adds the messages that were dropped while they were on disk. The broker reports only their number.
-fn add_counted_drops<'m>(model: &'m Model<'_>, losses: &mut LossExemptions<'m>) {
-    let mut reports = BTreeSet::new();
-    for (index, _, event) in model.events() {
-        let Event::BacklogDropped { client_id, count, reason } = event else {
-            continue;
-        };
-        let session = model
-            .lifetimes
-            .iter()
-            .rfind(|it| client_id == it.client_id && model.conn_before(it, index).is_some());
-        // Every replica makes the same report. `Model::expected` covers the sessions that last to the end.
-        if let Some(session) = session.filter(|it| !it.at_rest && reports.insert((it.no, count, reason))) {
-            let keys = undelivered(model, session, index).map(|tag| (tag, session.client_id));
-            let keys: Vec<_> = keys.filter(|key| !losses.contains_key(key)).take(*count as usize).collect();
-            losses.extend(keys.into_iter().map(|key| (key, reported(*reason))));
-        }
-    }
 }
 
 /// The messages that were queued for `session` before the record `until`, and that its client never received.

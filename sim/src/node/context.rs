@@ -2,6 +2,7 @@
 
 use crate::cluster_view::ClusterView;
 use crate::context::{BrokerTimeScheduler, NodeEvent, SimContext, SimEvent};
+use crate::markers::CoreHooks;
 use crate::monitor::StateMonitor;
 use crate::scenario::{NodeSpec, Scenario};
 use crate::time;
@@ -16,6 +17,7 @@ pub(crate) struct NodeContext<'a> {
     pub(crate) context: &'a mut SimContext,
     pub(crate) view: &'a mut ClusterView,
     pub(crate) monitor: &'a mut StateMonitor,
+    pub(crate) hooks: &'a CoreHooks,
 }
 
 impl NodeContext<'_> {

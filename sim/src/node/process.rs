@@ -505,7 +505,10 @@ impl Process {
                 if let Event::Leading { shard, .. } = &event {
                     cx.view.leaders.insert(*shard, cx.spec.node);
                 }
-                cx.context.record(EventKind::Broker { node: cx.spec.node, event });
+                let drops = cx.hooks.name_drops(cx.spec.node, &event);
+                for event in std::iter::once(event).chain(drops) {
+                    cx.context.record(EventKind::Broker { node: cx.spec.node, event });
+                }
             }
             Output::Archive(output) => {
                 trace_archive_output(cx.context, index, &output);

@@ -11,6 +11,7 @@ use crate::base::shared_map::SharedMap;
 use crate::base::snapshot_reader::SnapshotReader;
 use crate::base::time::WallTime;
 use crate::message::Message;
+use crate::probe::BacklogProbe;
 use crate::wal::message_files::{SegmentExtent, SegmentId};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -148,13 +149,25 @@ impl BacklogSegments {
         if level >= FeatureLevel::EAGER_EXPIRY {
             segment.expiries = MessageExpiries::of(messages);
         }
+        probe!(backlog: BacklogProbe::Sealed {
+            segment: segment.id,
+            messages: messages.iter().map(|(offset, stored)| (*offset, stored.message.clone())).collect(),
+        });
         self.unwritten.insert(segment.id, file);
         self.insert(segment);
     }
 
+    /// The segment of the sealed message at `offset`.
+    ///
+    /// # Panics
+    /// If `offset` follows all segments.
+    pub(in crate::shard) fn segment_of(&self, offset: Offset) -> &BacklogSegment {
+        self.starting_at(offset).next().expect("a referenced message is in the store")
+    }
+
     /// Releases a reference, and removes the segment with its last reference.
     pub(in crate::shard) fn release(&mut self, offset: Offset) {
-        let last = self.starting_at(offset).next().expect("a referenced message is in the store").last();
+        let last = self.segment_of(offset).last();
         let segment = self.by_last.get_mut(&last).expect("a segment's key is its last offset");
         self.index_bytes -= segment.memory_bytes();
         self.messages -= usize::from(segment.release(offset));

@@ -4,6 +4,7 @@ use crate::base::backlog_policy::Overflow;
 use crate::base::ids::{SessionId, is_archive};
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
+use crate::probe::BacklogProbe;
 use crate::shard::apply_result::SideEffect;
 use crate::shard::entry::QueueLimits;
 use crate::shard::message_store::MessageStore;
@@ -121,8 +122,15 @@ pub(in crate::shard) fn record_drop(
             message: message.clone(),
             reason,
         });
-    } else if let Some(SideEffect::BacklogDropped { client_id: last, count, reason: why }) =
-        effects.last_mut()
+        return;
+    }
+    probe!(backlog: BacklogProbe::Dropped {
+        segment: messages.segments.segment_of(queued.offset).id,
+        offset: queued.offset,
+        client_id: client_id.clone(),
+        reason,
+    });
+    if let Some(SideEffect::BacklogDropped { client_id: last, count, reason: why }) = effects.last_mut()
         && (&*last, *why) == (client_id, reason)
     {
         *count += 1;

@@ -50,8 +50,6 @@ pub(super) const NO_ACKNOWLEDGED_LOSS: Checker = Checker {
 ///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated or bridged) plus
 ///   the clock error early. `SessionEnded` may be recorded 1 s plus the clock error before a session expiry.
-/// - For expired messages on disk, the broker records only their number. That record excuses each message of
-///   that queue that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation in which no
 ///   fault occurred and its client was offline, from 2 s before it was sent until 2 s after its expiry.
 /// - In the simulator, a message does not count if a durable session has drained its queue without receiving it.

@@ -6,7 +6,7 @@ use crate::model::expected_deliveries::is_allowed;
 use crate::model::{DeliveryStatus, ExpectedDelivery, Model, Publication, RecordIndex, SessionLifetime};
 use broker_core::FeatureLevel;
 use broker_core::auth::Action;
-use broker_core::event::{DropReason, Event};
+use broker_core::event::DropReason;
 use broker_core::time::{Duration, Instant};
 use sim::history::{EventKind, QoS};
 
@@ -74,21 +74,12 @@ fn must_survive(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
         !clients.all(|client| allowed(client, (Instant::ZERO, queued_at))) => "the denial may be older",
         !lifetime.at_rest || !allowed(client, (end, end)) => "the client does not get the permission back",
         !is_allowed(model, message) || model.may_have_expired(message, end) => "the message may be forbidden, or expire",
-        drops().any(|(_, reason)| *reason != DropReason::NotAuthorized) || has_counted_drops(model, expected)
+        drops().any(|(_, reason)| *reason != DropReason::NotAuthorized)
             => "the message may have been dropped for another reason",
         drops().any(|(index, _)| level_at(model, *index) < LOCKED_QUEUES) => "a node was below feature level 7",
         message.qos == QoS::ExactlyOnce && (expected.group.is_some() || may_be_resent(model, lifetime, message))
             => "a QoS 2 message may have been sent before",
     )
-}
-
-/// Whether the broker has dropped messages on disk from the queue of `expected`, for which it records only a
-/// number.
-fn has_counted_drops(model: &Model<'_>, expected: &ExpectedDelivery) -> bool {
-    model.history.records[expected.sent..].iter().any(|record| {
-        matches!(&record.kind, EventKind::Broker { event: Event::BacklogDropped { client_id, .. }, .. }
-            if expected.group.is_some() || **client_id == *model.lifetime(expected.lifetime).client_id)
-    })
 }
 
 /// Whether the broker may count `message` as sent on one connection of `lifetime`, and withhold it on a later

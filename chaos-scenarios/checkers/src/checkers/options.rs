@@ -6,7 +6,7 @@ use super::cases::is_judged;
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::model::{Conn, Model, POLICY_DELAY, Publication};
 use broker_core::FeatureLevel;
-use broker_core::event::{DropReason, Event};
+use broker_core::event::DropReason;
 use broker_core::time::Instant;
 use sim::history::{EventKind, Packet, QoS};
 use sim::scenario::BrokerOption;
@@ -17,8 +17,7 @@ use sim::scenario::BrokerOption;
 /// - An upgraded message that nobody received, may have expired or has a recorded drop reason, and a session
 ///   that is not connected and idle at the end.
 /// - `backlog.when_full` is judged only for acknowledged messages that were sent once, without RETAIN,
-///   and for durable sessions without a shared or QoS 0 subscription. If the broker
-///   reports only a count, the message must not be able to expire.
+///   and for durable sessions without a shared or QoS 0 subscription.
 /// - `refuse` lets a queue drop if its session may not read one of its topics, because a locked queue refuses nothing.
 /// - `drop_oldest` may drop the newest message if the client may be connected or has a QoS 2 subscription, or
 ///   if the older messages of its publisher and topic are smaller.
@@ -114,11 +113,8 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
         let sessions = || model.sessions().filter(|(lifetime, ..)| lifetime.client_id == client_id);
         let subs = || sessions().flat_map(|(_, subs, _)| subs);
         let sent_at = model.at(first.index);
-        // A report with only a count does not say which of the missing messages it means.
-        let is_counted = matches!(model.record(index).kind, EventKind::Broker { event: Event::BacklogDropped { .. }, .. });
         let is_plain = is_judged!(model, "drops from full queues",
             message.retain || message.sent.len() > 1 => "the message is retained or was resent",
-            is_counted && model.may_have_expired(message, model.faults.last_at) => "the message may have expired instead",
             conns.clone().any(|conn| conn.expiry_s().0 == 0) => "the session may be clean",
             subs().any(|sub| sub.is_shared() || sub.options.qos == QoS::AtMostOnce)
                 => "a subscription is shared or has QoS 0",

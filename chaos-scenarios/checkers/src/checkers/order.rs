@@ -4,13 +4,12 @@ use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{
-    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
+    Delivery, DeliveryKind, Model, Publication, SessionLifetime, SessionStart, SubscribedFilter,
 };
-use broker_core::event::{DropReason, Event};
-use sim::history::{ClientIndex, EventKind, QoS};
+use broker_core::event::DropReason;
+use sim::history::{ClientIndex, QoS};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
@@ -97,8 +96,10 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     let is_judged = is_judged!(model, DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
                         message.qos == QoS::AtLeastOnce && !entirely_before(model, message, later)
-                            && has_dropped_oldest(model, lifetime, message.first().index..other.index)
-                            => "a full queue may have dropped the first copy",
+                            && model.reasons(lifetime.client_id, message.tag).any(|(index, reason)| {
+                                reason == DropReason::QueueFull && index < other.index
+                            })
+                            => "a full queue has dropped the first copy",
                         bridges.is_some_and(|it| it.was_resent(message) || it.was_resent(later))
                             => "a dead letter was resent",
                         bridges.is_some() && !later.retain && was_replaced_by_older(model, deliveries, message, delivery)
@@ -187,20 +188,6 @@ struct OrderingKey<'a> {
 fn may_count_as_sent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
     let was_locked = |tag| model.was_withheld(lifetime, tag, 0..delivery.index);
     delivery.publish.dup || (!model.scenario.faults.is_empty() && delivery.tag.is_some_and(was_locked))
-}
-
-/// Whether the session's full queue dropped stored messages within these records. The broker reports only their
-/// number.
-fn has_dropped_oldest(
-    model: &Model<'_>,
-    lifetime: &SessionLifetime<'_>,
-    mut indexes: Range<RecordIndex>,
-) -> bool {
-    indexes.any(|index| {
-        matches!(&model.record(index).kind,
-            EventKind::Broker { event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, .. }
-                if &**client_id == lifetime.client_id)
-    })
 }
 
 /// Whether the session had subscribed when a bridge last forwarded `message` before `overtaking`. A bridge

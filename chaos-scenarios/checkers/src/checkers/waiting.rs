@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 /// - A CONNECT gets the client's timeout and longest backoff on top of the 3 s. Clients that do not wait for
 ///   CONNACK, give up early or stop retrying are not judged.
 /// - Scenarios that shrink a window to a few messages. A response then waits behind any backlog.
-/// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D.
+/// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D. MQTT 3.1.1 has one return code for
+///   these and for a full quota, so the reason that the broker recorded decides there.
 pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     number: 46,
     name: "AnsweredInTime",
@@ -121,8 +122,12 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
                 .split_at(conns[number..].iter().take_while(|conn| conn.opened_at <= due_at).count());
             let last = meanwhile.last().expect("`meanwhile` contains `first`");
             let is_settled = |conn: &&Conn<'_>| {
-                conn.connack
-                    .is_some_and(|(_, at, connack)| at <= due_at && !TRY_AGAIN.contains(&connack.reason))
+                conn.connack.is_some_and(|(_, at, connack)| {
+                    let recorded = model.faults.reported_close(conn.id).filter(|_| !conn.is_v5());
+                    let reason =
+                        recorded.filter(|_| connack.reason != 0).map_or(connack.reason, |it| it.code);
+                    at <= due_at && !TRY_AGAIN.contains(&reason)
+                })
             };
             let waits_for_connack = |conn: &&Conn<'_>| {
                 let patience = Duration::from_millis(conduct.patience_ms);

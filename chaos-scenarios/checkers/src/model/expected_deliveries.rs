@@ -10,7 +10,6 @@ use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
-use broker_core::internal::message::is_node;
 use sim::history::{EventKind, MessageId, Packet, QoS};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,54 +76,7 @@ pub(super) fn read(model: &Model<'_>) -> Vec<ExpectedDelivery> {
     if let Some(bridges) = BridgeHistory::of(model) {
         expected.retain_mut(|expected| holds_across_sites(model, &bridges, expected));
     }
-    excuse_counted_drops(model, &mut expected);
     expected
-}
-
-/// Excuses the messages that were on disk when their session or group ended. The broker reports only how many
-/// it dropped, so up to that many earlier missing messages are excused. While a group keeps a member, the
-/// broker drops only the QoS 2 messages that it had assigned to the ended session. \[MQTT-4.8.2-5\]
-fn excuse_counted_drops(model: &Model<'_>, expected: &mut [ExpectedDelivery]) {
-    let mut missing: Vec<&mut ExpectedDelivery> =
-        expected.iter_mut().filter(|it| it.missing == DeliveryStatus::Silently).collect();
-    missing.sort_by_key(|expected| expected.sent);
-    let reason = DropReason::SessionEnded;
-    for (index, _, event) in model.events() {
-        let Event::BacklogDropped { client_id, count, reason: why } = event else {
-            continue;
-        };
-        let lifetimes =
-            model.lifetimes.iter().filter(|lifetime| *why == reason && lifetime.client_id == &client_id[..]);
-        let subs = lifetimes.clone().flat_map(|lifetime| model.subs_of(lifetime.no));
-        let subs: Vec<&SubscribedFilter<'_>> = subs.filter(|sub| sub.is_shared()).collect();
-        let ended: BTreeSet<LifetimeId> =
-            lifetimes.filter(|lifetime| !lifetime.at_rest).map(|lifetime| lifetime.no).collect();
-        // `missing` lists a message once for each matching subscription. This set makes each message count
-        // only once against the reported number of drops.
-        let mut excused = BTreeSet::new();
-        for expected in missing
-            .iter_mut()
-            .filter(|expected| expected.missing == DeliveryStatus::Silently && expected.sent < index)
-        {
-            let own = &model.subs_of(expected.lifetime)[expected.sub];
-            let mut memberships = subs.iter().filter(|sub| sub.filter == own.filter);
-            let may_be_counted = match &expected.group {
-                None => ended.contains(&expected.lifetime),
-                Some(_) if stays(model.lifetime(expected.lifetime), own) => {
-                    let qos = model.published[&expected.tag].qos;
-                    memberships.any(|sub| sub.options.qos.min(qos) == QoS::ExactlyOnce)
-                }
-                Some(_) => {
-                    *why == reason && (own.options.filter == *client_id || memberships.next().is_some())
-                }
-            };
-            let copy = (expected.tag, expected.group.clone());
-            if may_be_counted && (excused.contains(&copy) || (excused.len() as u64) < *count) {
-                excused.insert(copy);
-                expected.missing = DeliveryStatus::Excused(index, reason);
-            }
-        }
-    }
 }
 
 /// Whether `expected` holds although the sites are separate. Also corrects its excuse: a message can be
@@ -153,7 +105,6 @@ fn holds_across_sites(
             *tag == expected.tag && holder.is_some_and(|holder| bridges.is_session(holder))
         });
         let excuse = drops.next().map(|(_, list)| list[0]);
-        let excuse = excuse.or_else(|| counted_expiry(model, message, |holder| bridges.is_session(holder)));
         expected.missing =
             excuse.map_or(DeliveryStatus::Silently, |(index, reason)| DeliveryStatus::Excused(index, reason));
     }
@@ -310,10 +261,6 @@ fn debt(
         let own = model.reasons(lifetime.client_id, message.tag).find(|(index, reason)| {
             !is_superseded_denial(model, message, *index) && prevents_delivery(model, *reason)
         });
-        // The message may also have expired in the queue of the shared subscription, of another member, or of
-        // a link to another node.
-        let may_hold = |holder: &str| holder == lifetime.client_id || sub.is_shared() || is_node(holder);
-        let own = own.or_else(|| counted_expiry(model, message, may_hold));
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| match (sub.is_shared(), queue) {
             (false, _) => None,
@@ -371,25 +318,6 @@ pub(super) fn has_qos0_member(model: &Model<'_>, sub: &SubscribedFilter<'_>, sen
                 && other.perhaps(sent, RecordIndex::MAX)
                 && model.replaced(lifetime.no, other).is_none_or(|replaced| sent < replaced)
         })
-    })
-}
-
-/// The first `BacklogDropped` event that can cover the expiry of `message`, in a queue whose owner satisfies
-/// `may_hold`. The event has only a count, because the broker drops messages on disk without reading them.
-fn counted_expiry(
-    model: &Model<'_>,
-    message: &Publication<'_>,
-    may_hold: impl Fn(&str) -> bool,
-) -> Option<(RecordIndex, DropReason)> {
-    message.expiry_s?;
-    let mut later = model.history.records.iter().enumerate().skip(message.first().index);
-    later.find_map(|(index, record)| match &record.kind {
-        EventKind::Broker {
-            event: Event::BacklogDropped { client_id: whose, reason: DropReason::Expired, .. },
-            ..
-        } => (may_hold(whose) && model.may_have_expired(message, record.at))
-            .then_some((index, DropReason::Expired)),
-        _ => None,
     })
 }
 

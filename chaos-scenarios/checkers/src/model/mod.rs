@@ -10,7 +10,6 @@ pub(crate) mod archive;
 pub(crate) mod availability;
 pub(crate) mod bridges;
 mod connections;
-mod counted_drops;
 mod deletions;
 mod deliveries;
 pub(crate) mod expected_deliveries;
@@ -140,7 +139,6 @@ impl<'a> Model<'a> {
         model.deliveries = deliveries::read(&model);
         options::upgrade_qos0(&mut model);
         model.expected = expected_deliveries::read(&model);
-        counted_drops::attribute(&mut model);
         model.refuse_unauthorized_writes();
         model.faults.admin.add_writes(&mut model.writes);
         model

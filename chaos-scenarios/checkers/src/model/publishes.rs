@@ -195,10 +195,13 @@ impl<'a> PublishCollector<'_, 'a> {
             Packet::PubAck(ack) => self.answered(index, client, *ack, true),
             Packet::PubRec(ack) => self.answered(index, client, *ack, ack.is_error()),
             Packet::PubComp(ack) => {
-                if let Some(tag) = self.open.remove(&(client, ack.id)) {
-                    self.done.insert((client, ack.id), tag);
-                    let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
+                let Some(tag) = self.open.get(&(client, ack.id)).copied() else { return };
+                let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
+                // Before the PUBREC, a PUBCOMP answers a repeated PUBREL of the identifier's previous message.
+                if message.acknowledged.is_some() {
                     message.completed.get_or_insert(index);
+                    self.open.remove(&(client, ack.id));
+                    self.done.insert((client, ack.id), tag);
                 }
             }
             _ => {}

@@ -76,7 +76,7 @@ fn check_topic(
         };
         let mut letters = bridges.letters.iter().filter(|letter| letter.topic == topic);
         let is_judged = is_judged!(model, TOPICS,
-            has_drop(model, &[&name, &mapped], Some(latest)) || has_counted_drop(model, bridges, source) => "a broker recorded a drop",
+            has_drop(model, &[&name, &mapped], Some(latest)) => "a broker recorded a drop",
             letters.any(|it| it.tag == latest || it.fate == DeadLetterAction::Resent) => "a dead letter",
             latest.is_none() && bridges.is_narrowed(&name, home) => "a deletion while the filter was removed",
             qos == QoS::AtMostOnce && !keeps_qos0(model, bridges, home, site, model.at(source.first()))
@@ -128,9 +128,7 @@ fn check_replaced(
         });
         let value = MessageId::parse(retained.get(mapped.as_str())?.as_bytes())?;
         let old = writes.iter().find(|it| it.tag == Some(value) && it.expiry_s.is_none() && !is_dropped)?;
-        let newer = writes.iter().find(|it| {
-            it.surely_done(end) && old.surely_before(it) && !has_counted_drop(model, bridges, it)
-        })?;
+        let newer = writes.iter().find(|it| it.surely_done(end) && old.surely_before(it))?;
         let what = format!("site {} retains {value} on '{mapped}', despite a later write", site + 1);
         Some(Violation::at(model, end, what).about(value).after([old.first(), newer.first()]))
     })
@@ -146,14 +144,6 @@ fn has_drop(model: &Model<'_>, topics: &[&TopicName], value: Option<Option<Messa
                 && client_id.as_ref().is_none_or(|id| !model.by_client_id.contains_key(&**id))
         }
         _ => false,
-    })
-}
-
-/// Whether a bridge's queue has dropped unnamed messages since `write` was sent.
-fn has_counted_drop(model: &Model<'_>, bridges: &BridgeHistory<'_, '_>, write: &RetainedWrite) -> bool {
-    model.events().any(|(index, _, event)| {
-        index > write.first()
-            && matches!(event, Event::BacklogDropped { client_id, .. } if bridges.is_session(client_id))
     })
 }
 

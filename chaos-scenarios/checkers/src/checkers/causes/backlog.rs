@@ -9,7 +9,6 @@ use super::period::Period;
 use crate::model::availability::{LEASE, NEVER};
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, RecordIndex, SessionStart, held_until};
-use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{TopicFilter, TopicName};
@@ -355,16 +354,9 @@ impl<'s> ModelledQueue<'s> {
     fn forget_unqueued(&mut self, model: &Model<'_>, client_id: &str) {
         let sessions = || model.sessions().filter(|(lifetime, ..)| lifetime.client_id == client_id);
         let mut conns = model.conns_of(client_id);
-        let has_counted_drops = || {
-            let mut events = model.history.events();
-            events.any(
-                |(.., it)| matches!(it, Event::BacklogDropped { client_id: whose, .. } if whose == client_id),
-            )
-        };
         let is_complete = model.faults.has_single_session_store()
             && sessions().last().is_some_and(|(lifetime, ..)| lifetime.at_rest)
-            && (conns.clone().count() == 1 || conns.all(|conn| conn.expiry_s().0 > 0))
-            && !has_counted_drops();
+            && (conns.clone().count() == 1 || conns.all(|conn| conn.expiry_s().0 > 0));
         if !is_complete {
             return;
         }

@@ -4,7 +4,7 @@ use super::backlog::QueueSize;
 use super::conditions::FaultIndex;
 use super::connections::refuses_in_partition;
 use super::period::Period;
-use super::{budget, exchanges, full_queues, occupancy};
+use super::{budget, exchanges, occupancy};
 use crate::checkers::Violation;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, Publication, RecordIndex, SubscribedFilter};
@@ -28,9 +28,6 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
     // its log repeats the event much later.
     let mut judged = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(index, record)| {
-        if let Some(violation) = full_queues::unjustified_count(&cx, index) {
-            return Some(violation);
-        }
         let EventKind::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } =
             &record.kind
         else {

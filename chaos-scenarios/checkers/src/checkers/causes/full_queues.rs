@@ -1,13 +1,10 @@
-//! The causes of the refusals and counted drops that `backlog.when_full` adds.
+//! The causes of the refusals that `backlog.when_full` adds.
 
 use super::budget;
 use super::conditions::FaultIndex;
 use super::period::Period;
-use crate::checkers::Violation;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, SubscribedFilter};
-use broker_core::event::{DropReason, Event};
-use broker_core::internal::base::ids::is_archive;
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
 use sim::history::{EventKind, Packet, Publish, QoS};
@@ -117,25 +114,6 @@ pub(in crate::checkers) fn may_have_refused(
     };
     model.scenario.refuses_when_full()
         && may_refuse(&FaultIndex::new(model), publish, Period::new(model.at(sent), model.at(until)))
-}
-
-/// Checks the record `index`, if it reports that a full queue has dropped messages that were on disk.
-pub(super) fn unjustified_count(cx: &FaultIndex<'_, '_>, index: RecordIndex) -> Option<Violation> {
-    let record = cx.model.record(index);
-    let EventKind::Broker {
-        event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. },
-        ..
-    } = &record.kind
-    else {
-        return None;
-    };
-    // A node that replays its log repeats the report much later.
-    let is_justified = cx.model.scenario.has_option(BrokerOption::DropOldest)
-        && (is_archive(client_id) || may_be_full(cx, Some(client_id), Period::new(Instant::ZERO, record.at)));
-    (!is_justified).then(|| {
-        let what = format!("'{client_id}' lost stored messages, which needs `drop_oldest` and a full queue");
-        Violation::at(cx.model, index, what)
-    })
 }
 
 /// Whether the queue of a client or group may have reached its limits or the disk budget. For the queue of a

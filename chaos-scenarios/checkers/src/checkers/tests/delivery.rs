@@ -240,24 +240,6 @@ fn undelivered() -> (HistoryBuilder, ClientIndex, MessageId) {
 }
 
 #[test]
-fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
-    for keeps_older in [false, true] {
-        let (mut builder, bob, older) = undelivered();
-        builder.fault(FaultKind::Configure { option: BrokerOption::DropOldest }, 1);
-        builder.leaves(bob, 0);
-        let newer = builder.says(ClientIndex(0), "t", QOS1);
-        let event =
-            Event::BacklogDropped { client_id: "bob".into(), count: 1, reason: DropReason::QueueFull };
-        builder.emits(event);
-        builder.join(bob);
-        builder.takes(bob, if keeps_older { older } else { newer }, 1);
-        builder.ends();
-        let lost = builder.reported_message(NO_SILENT_DROP);
-        assert_eq!(lost, keeps_older.then_some(newer));
-    }
-}
-
-#[test]
 fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber_takes_it() {
     for (has_taker, allows_drops) in [(false, false), (true, false), (false, true)] {
         let mut builder = HistoryBuilder::new();
@@ -308,7 +290,7 @@ fn the_queue_of_an_ended_session_needs_a_drop_record() {
         }
         builder.ends();
         let lost = builder.reported_message(NO_SILENT_DROP);
-        assert_eq!(lost, (record == "none").then_some(message), "{record}");
+        assert_eq!(lost, (record != "message").then_some(message), "{record}");
     }
 }
 
