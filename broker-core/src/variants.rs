@@ -76,7 +76,7 @@ variants! {
         SubscribeClean, UnsubscribeClean, CleanProgress, StreamConfirmed, Peer(op), Report, Level, AttachAs, RetryUnlogged, AskTaken,
         SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
         Downtime,
-        Retained,
+        Retained, CleanBatch,
     }
     CrossShardOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, CleanMember, }
     AdminOp {

@@ -130,6 +130,8 @@ impl FeatureLevel {
     /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
     /// delivered unless it is refused.
     pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
+    /// One entry carries several changes of a gateway's subscriptions.
+    pub(crate) const CLEAN_BATCHES: FeatureLevel = FeatureLevel::SEVENTH;
     /// A clean session takes no chunk of a migrating one.
     pub(crate) const CLEAN_START_ENDS_MIGRATION: FeatureLevel = FeatureLevel::SEVENTH;
 

@@ -89,3 +89,10 @@ impl Receipt {
 /// Proof that an entry and all earlier entries are committed.
 #[derive(Debug)]
 pub struct CommitProof(pub(super) ());
+
+impl CommitProof {
+    /// A second proof of the same entry, if that entry answers several requests.
+    pub(crate) fn duplicate(&self) -> Self {
+        CommitProof(self.0)
+    }
+}

@@ -1,6 +1,7 @@
 //! The results of applying an entry.
 
 use super::admin::AdminOpResult;
+use super::clean_batch::CleanSubscribed;
 use super::entry::FencingToken;
 use super::request_id::GatewayId;
 use super::session::owner::SessionOwner;
@@ -120,6 +121,8 @@ pub enum ApplyResult {
     },
     /// The message was refused, because it could overtake an earlier one that a full queue has refused.
     BehindRefusal,
+    /// The result of each subscription of an `Op::CleanBatch`, in order.
+    CleanBatch(Vec<CleanSubscribed>),
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.

@@ -2,6 +2,7 @@
 
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
+use super::clean_batch::CleanChange;
 use super::connection_op::ConnectionOp;
 use super::cross_shard::CrossShardOp;
 use super::downtime::DowntimeOp;
@@ -215,6 +216,8 @@ pub enum Op {
     Downtime(DowntimeOp),
     /// Advances or closes a cursor through the retained messages of a subscription.
     Retained(RetainedOp),
+    /// Several changes of the gateway's subscriptions, which apply in order.
+    CleanBatch(Vec<CleanChange>),
 }
 
 impl Op {
@@ -236,6 +239,15 @@ impl Op {
         one.into_iter().chain(batch.iter().map(|(session, steps)| (*session, &steps[..])))
     }
 
+    /// Whether this operation subscribes its gateway to a filter.
+    pub(crate) fn subscribes_clean(&self) -> bool {
+        match self {
+            Op::SubscribeClean { .. } => true,
+            Op::CleanBatch(changes) => changes.iter().any(|it| matches!(it, CleanChange::Subscribe { .. })),
+            _ => false,
+        }
+    }
+
     /// The feature level required to apply this operation.
     pub fn level(&self) -> FeatureLevel {
         match self {
@@ -244,6 +256,7 @@ impl Op {
             Op::Will(_) => FeatureLevel::LATE_WILLS,
             Op::Suspension(_) => FeatureLevel::SUSPENSIONS,
             Op::Retained(_) => FeatureLevel::RETAINED_CURSORS,
+            Op::CleanBatch(_) => FeatureLevel::CLEAN_BATCHES,
             Op::Progress { .. } | Op::ProgressBatch(_)
                 if self.progress().flat_map(|(_, steps)| steps).any(|(_, step)| step.is_lock_step()) =>
             {

@@ -11,6 +11,7 @@
 pub mod admin;
 mod apply_result;
 pub mod backlog;
+mod clean_batch;
 pub mod clean_queue;
 pub(crate) mod connection_op;
 pub mod cross_shard;
@@ -42,6 +43,7 @@ pub(crate) mod suspension_op;
 pub(crate) mod tests;
 
 pub use apply_result::{ApplyResult, CachedResponse, SideEffect};
+pub use clean_batch::{CleanChange, CleanSubscribed};
 pub use clean_queue::{CleanQueueEntry, CleanSessionQueue};
 pub use cross_shard::CrossShardOp;
 pub use entry::{

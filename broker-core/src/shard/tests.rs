@@ -1,5 +1,6 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
+use super::clean_batch::{CleanChange, CleanSubscribed};
 use super::connection_op::ConnectionOp;
 use super::cross_shard::CrossShardOp;
 use super::downtime::DowntimeOp;
@@ -244,6 +245,16 @@ fn op_and_verdict_encodings_are_stable() {
         ("CloseCleanRetained", RetainedOp::CloseClean { tag: 7 }),
     ];
     check_golden_nested("Op", &retained.map(|(name, op)| (name, Op::Retained(op))));
+    let changes = vec![
+        CleanChange::Subscribe { filter: filter("lab/#"), retained: true, tag: 400 },
+        CleanChange::Unsubscribe { filter: filter("lab/#") },
+    ];
+    check_golden_nested("Op", &[("CleanBatch", Op::CleanBatch(changes))]);
+    let subscribed = vec![
+        CleanSubscribed::Started { from: QueuePos(7) },
+        CleanSubscribed::CursorOpened { from: QueuePos(8) },
+        CleanSubscribed::Busy { tail: QueuePos(9), retained: 300 },
+    ];
     let mut suspensions = DeliverySuspensions::default();
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.session_id, QueuePos(7));
@@ -274,6 +285,7 @@ fn op_and_verdict_encodings_are_stable() {
         ("QueueFull", ApplyResult::QueueFull),
         ("PartlyFenced", ApplyResult::PartlyFenced(vec![session])),
         ("BehindRefusal", ApplyResult::BehindRefusal),
+        ("CleanBatch", ApplyResult::CleanBatch(subscribed)),
     ];
     check_golden_nested("Verdict", &verdicts);
     check_golden_nested("Overflow", &[("RefuseIfAllFull", Overflow::RefuseIfAllFull)]);

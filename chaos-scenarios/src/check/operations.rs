@@ -24,6 +24,10 @@ pub(crate) fn describe_operation(op: &Op) -> String {
         Op::UnsubscribeClean { filter } => {
             format!("UnsubscribeClean, the end of a clean-session subscription to '{}'", filter.as_str())
         }
+        Op::CleanBatch(changes) => {
+            let changes = changes.iter().map(|change| describe_operation(&change.clone().into()));
+            changes.collect::<Vec<_>>().join("; ")
+        }
         Op::CleanProgress { upto } => {
             format!("CleanProgress, an acknowledgement of the clean-session queue below position {upto}")
         }

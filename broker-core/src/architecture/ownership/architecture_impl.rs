@@ -104,6 +104,7 @@ impl OwnershipNode {
     /// whether it accepts clients.
     pub fn report_membership(&mut self, gateway: &mut Gateway) {
         gateway.turn().annotator.level = self.metadata.required_level();
+        self.shard_client.level = self.metadata.required_level();
         let members = self.metadata.members();
         let standing = members.get(&self.node).map(|member| member.standing);
         // A node that is not in the metadata yet is about to join, so it accepts clients.

@@ -37,6 +37,7 @@ mod view;
 use super::admin::{AdminOpResult, AdminState};
 use super::apply_result::{ApplyResult, CachedResponse, SideEffect};
 use super::backlog::BacklogOp;
+use super::clean_batch::CleanChange;
 use super::connection_op::ConnectionOp;
 use super::deadlines::{Deadlines, TimeoutAction};
 use super::deduplication::{DedupTable, SequenceCheck};
@@ -266,7 +267,26 @@ impl ShardState {
             }
             Op::SubscribeClean { filter, retained, tag } => {
                 let retained_tag = retained.then_some(*tag);
-                self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context, effects)
+                self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context, effects).into()
+            }
+            Op::CleanBatch(changes) => {
+                let results = changes.iter().filter_map(|change| match change {
+                    CleanChange::Subscribe { filter, retained, tag } => {
+                        let retained_tag = retained.then_some(*tag);
+                        Some(self.topics.subscribe_gateway(
+                            gateway,
+                            filter,
+                            retained_tag,
+                            &self.context,
+                            effects,
+                        ))
+                    }
+                    CleanChange::Unsubscribe { filter } => {
+                        self.topics.clean_queues.unsubscribe(gateway, filter);
+                        None
+                    }
+                });
+                ApplyResult::CleanBatch(results.collect())
             }
             Op::Retained(RetainedOp::Fetch { session, .. }) if !self.admit(*session) => ApplyResult::Fenced,
             Op::Retained(op) => self.topics.apply_retained_op(gateway, *op, &self.context, effects),
@@ -538,6 +558,7 @@ fn may_request(producer: Option<RequestSender>, op: &Op) -> bool {
         Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } | Op::Backlog(_) => producer.is_none(),
         Op::SubscribeClean { .. }
         | Op::UnsubscribeClean { .. }
+        | Op::CleanBatch(_)
         | Op::CleanProgress { .. }
         | Op::RetryUnlogged { .. } => {
             matches!(producer, Some(RequestSender::Gateway(_)))

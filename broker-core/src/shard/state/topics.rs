@@ -11,6 +11,7 @@ use crate::message::annotation::ArrivalStamp;
 use crate::message::audience::{MessageAudience, SharedGroupRoute};
 use crate::message::{self, Message, bridged_expiry};
 use crate::shard::apply_result::{ApplyResult, SideEffect};
+use crate::shard::clean_batch::CleanSubscribed;
 use crate::shard::clean_queue::{CleanQueueEntry, CleanSessionQueues};
 use crate::shard::cross_shard::CrossShardOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
@@ -201,19 +202,19 @@ impl TopicState {
         retained_tag: Option<u64>,
         context: &ShardContext,
         effects: &mut Vec<SideEffect>,
-    ) -> ApplyResult {
+    ) -> CleanSubscribed {
         self.clean_queues.subscribe(gateway, filter);
         if let Some(tag) = retained_tag {
             let offsets = self.retained_for_clean_queue(gateway, tag, filter, context, effects);
             let clean_queue = &self.clean_queues.by_gateway()[&gateway];
             let Some(offsets) = offsets else {
-                return ApplyResult::CursorOpened { from: clean_queue.tail() };
+                return CleanSubscribed::CursorOpened { from: clean_queue.tail() };
             };
             let retained = offsets.len() as u64;
             if context.level >= FeatureLevel::LOSSLESS_CLEAN_QUEUES && !clean_queue.admits_retained(retained)
             {
                 marker!(SubscriptionDeferred);
-                return ApplyResult::CleanBusy { tail: clean_queue.tail(), retained };
+                return CleanSubscribed::Busy { tail: clean_queue.tail(), retained };
             }
             for offset in offsets {
                 let entry = CleanQueueEntry { offset, tag: retained_tag };
@@ -227,7 +228,7 @@ impl TopicState {
                 );
             }
         }
-        ApplyResult::Hearing { from: self.clean_queues.by_gateway()[&gateway].tail() }
+        CleanSubscribed::Started { from: self.clean_queues.by_gateway()[&gateway].tail() }
     }
 
     /// Records the delivery outcomes of positions in a session's queue.

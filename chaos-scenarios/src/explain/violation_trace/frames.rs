@@ -183,7 +183,10 @@ impl<'a> FrameTracer<'a> {
             // A gateway's subscription requests for clean sessions name no session, so match them by node.
             names_client
                 || subject.nodes.contains(&gateway)
-                    && matches!(frame.op, Some(Op::SubscribeClean { .. } | Op::UnsubscribeClean { .. }))
+                    && matches!(
+                        frame.op,
+                        Some(Op::SubscribeClean { .. } | Op::UnsubscribeClean { .. } | Op::CleanBatch(_))
+                    )
         } else {
             // When tracing a message, report only the frames that start or end delivery to its subscriber.
             names_client && matches!(frame.kind, "StreamQueue" | "StreamStart" | "Evicted" | "Yield")

@@ -241,6 +241,7 @@ pub(super) fn bytes_of(op: &Op) -> u64 {
         }
         Op::Admin(op) => op.bytes(),
         Op::Connection(op) => op.bytes(),
+        Op::CleanBatch(changes) => changes.iter().map(|it| 16 + it.filter().as_str().len() as u64).sum(),
         Op::ProgressBatch(batch) => batch.iter().map(|(_, steps)| 16 + 8 * steps.len() as u64).sum(),
         _ => 0,
     };

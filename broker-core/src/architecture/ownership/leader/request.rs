@@ -131,7 +131,7 @@ impl ShardLeader {
             op @ (Op::Progress { .. } | Op::ProgressBatch(_)) => {
                 self.pushes.schedule(op.progress().map(|(session, _)| session.session_id));
             }
-            Op::SubscribeClean { .. } => self.unlogged.note_subscription(),
+            _ if entry.op.subscribes_clean() => self.unlogged.note_subscription(),
             Op::CleanProgress { .. } => {
                 self.pushes.schedule_clean_queues(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
             }

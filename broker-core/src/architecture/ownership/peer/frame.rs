@@ -570,7 +570,7 @@ impl Frame {
                 }
                 ApplyResult::CleanBusy { .. } => FeatureLevel::FOURTH,
                 ApplyResult::CursorOpened { .. } | ApplyResult::RetainedBatch { .. } => FeatureLevel::FIFTH,
-                ApplyResult::BehindRefusal => FeatureLevel::SEVENTH,
+                ApplyResult::BehindRefusal | ApplyResult::CleanBatch(_) => FeatureLevel::SEVENTH,
                 _ => FeatureLevel::FIRST,
             },
             Frame::UserSessionResponse { .. }

@@ -32,6 +32,7 @@ fn of_frame(frame: &Frame) -> TrafficClass {
                 | ApplyResult::Subscribed(_)
                 | ApplyResult::Unsubscribed(_)
                 | ApplyResult::Touched
+                | ApplyResult::CleanBatch(_)
                 | ApplyResult::Hearing { .. },
             ..
         }
@@ -101,6 +102,7 @@ fn of_op(op: &Op) -> TrafficClass {
         | Op::Unsubscribe { .. }
         | Op::SubscribeClean { .. }
         | Op::UnsubscribeClean { .. }
+        | Op::CleanBatch(_)
         | Op::Touch { .. }
         | Op::StreamConfirmed { .. }
         | Op::SetReadRules { .. } => TrafficClass::Subscriptions,

@@ -7,12 +7,13 @@ use super::multi_shard_ack::ShardRequestKind;
 use super::stream::deferred::DeferredSubscription;
 use super::stream::{RequestContext, RequestStream, RetainedRecipient};
 use crate::architecture::ownership::peer::frame::{CleanQueueItem, Frame, Frames, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, QueuePos, ShardId};
 use crate::base::time::Instant;
 use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::Gateway;
 use crate::gateway::clean_subscriptions::DeliveryPath;
-use crate::shard::{GatewayId, Op};
+use crate::shard::{CleanChange, GatewayId, Op};
 use crate::topic::TopicFilter;
 use std::ops::RangeToInclusive;
 
@@ -20,7 +21,40 @@ use std::ops::RangeToInclusive;
 /// of its clean-session queue (the queue for its clean sessions).
 const CLEAN_PROGRESS_STEP: u64 = 64;
 
+/// The maximum number of changes in one log entry.
+const BATCH_CHANGES_MAX: usize = 128;
+/// A longer filter gets an entry of its own, so that a batch has at most 32 KiB of filters.
+const BATCHED_FILTER_BYTES_MAX: usize = 256;
+
 impl ShardClient {
+    /// Requests `change` from `shard`. Consecutive changes share an entry. `part` is the acknowledgement that
+    /// waits for a subscription.
+    fn request_change(
+        &mut self,
+        shard: ShardId,
+        change: CleanChange,
+        part: Option<(u64, ShardRequestKind)>,
+        now: Instant,
+    ) {
+        if self.level < FeatureLevel::CLEAN_BATCHES
+            || change.filter().as_str().len() > BATCHED_FILTER_BYTES_MAX
+        {
+            let on_commit = part
+                .map_or(RequestContext::Silent, |(multi_ack, part)| RequestContext::Part { multi_ack, part });
+            return self.request(shard, change.into(), on_commit, now);
+        }
+        if let Some((Op::CleanBatch(changes), RequestContext::CleanBatch(parts))) =
+            self.stream(shard).requests.last_never_sent()
+            && changes.len() < BATCH_CHANGES_MAX
+        {
+            changes.push(change);
+            parts.extend(part);
+            return;
+        }
+        let on_commit = RequestContext::CleanBatch(part.into_iter().collect());
+        self.request(shard, Op::CleanBatch(vec![change]), on_commit, now);
+    }
+
     #[expect(clippy::too_many_arguments, reason = "the fields of one subscription")]
     pub(super) fn subscribe_clean_session(
         &mut self,
@@ -42,18 +76,13 @@ impl ShardClient {
                     .tags
                     .insert(tag, RetainedRecipient { conn, qos, no_local, subscription_id });
             }
-            let op = Op::SubscribeClean { filter: filter.clone(), retained, tag };
+            let change = CleanChange::Subscribe { filter: filter.clone(), retained, tag };
             let part = ShardRequestKind::CleanSubscribe { filter: filter.clone(), tag };
-            self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
+            self.request_change(shard, change, Some((multi_ack, part)), now);
             if !new {
                 // The client already has this subscription. The shard reference-counts filters, so
                 // undo the extra reference.
-                self.request(
-                    shard,
-                    Op::UnsubscribeClean { filter: filter.clone() },
-                    RequestContext::Silent,
-                    now,
-                );
+                self.request_change(shard, CleanChange::Unsubscribe { filter: filter.clone() }, None, now);
             }
         }
         if let Some(client) = self.clients.get_mut(&conn) {
@@ -63,24 +92,20 @@ impl ShardClient {
 
     pub(super) fn unsubscribe_clean_session(&mut self, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
-            self.request(shard, Op::UnsubscribeClean { filter: filter.clone() }, RequestContext::Silent, now);
+            self.request_change(shard, CleanChange::Unsubscribe { filter: filter.clone() }, None, now);
         }
     }
 
     /// Removes a clean session's subscription to `filter`. The UNSUBACK must wait until the
     /// messages already in the gateway's clean-session queue are delivered. Only the answer to a subscribe
-    /// request (`Op::SubscribeClean`) reports where that queue ends, so the gateway subscribes to the filter
+    /// request reports where that queue ends, so the gateway subscribes to the filter
     /// once more before it unsubscribes.
     pub(super) fn begin_clean_unsubscribe(&mut self, multi_ack: u64, filter: &TopicFilter, now: Instant) {
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
-            let op = Op::SubscribeClean { filter: filter.clone(), retained: false, tag: self.next_tag };
-            self.request(
-                shard,
-                op,
-                RequestContext::Part { multi_ack, part: ShardRequestKind::CleanPosition },
-                now,
-            );
+            let change =
+                CleanChange::Subscribe { filter: filter.clone(), retained: false, tag: self.next_tag };
+            self.request_change(shard, change, Some((multi_ack, ShardRequestKind::CleanPosition)), now);
         }
         // The shard reference-counts filters, so unsubscribe twice: once for the extra subscribe
         // request above, and once for the client's subscription.
@@ -152,11 +177,11 @@ impl ShardClient {
             self.stream(shard).report_clean_progress(now);
             let conn = self.stream(shard).tags.get(&tag).map(|subscriber| subscriber.conn);
             let retained = conn.is_some_and(|conn| self.clients.contains_key(&conn));
-            let op = Op::SubscribeClean { filter: filter.clone(), retained, tag };
+            let change = CleanChange::Subscribe { filter: filter.clone(), retained, tag };
             let part = ShardRequestKind::CleanSubscribe { filter: filter.clone(), tag };
-            self.request(shard, op, RequestContext::Part { multi_ack, part }, now);
+            self.request_change(shard, change, Some((multi_ack, part)), now);
             // The shard reference-counts filters and has counted the first attempt, so undo the second.
-            self.request(shard, Op::UnsubscribeClean { filter }, RequestContext::Silent, now);
+            self.request_change(shard, CleanChange::Unsubscribe { filter }, None, now);
         }
     }
 

@@ -30,10 +30,11 @@ impl RequestStream {
         if self.tags.is_empty() {
             return Ok(());
         }
-        let unanswered = self.requests.on_commits().filter_map(|on_commit| match on_commit {
-            RequestContext::Part { part: ShardRequestKind::CleanSubscribe { tag, .. }, .. } => Some(*tag),
-            _ => None,
-        });
+        let unanswered =
+            self.requests.on_commits().flat_map(RequestContext::parts).filter_map(|part| match part {
+                ShardRequestKind::CleanSubscribe { tag, .. } => Some(*tag),
+                _ => None,
+            });
         let unanswered = unanswered.chain(self.deferred.iter().map(|subscription| subscription.tag));
         let pending: BTreeSet<u64> = unanswered
             .chain(self.tags_end.iter().map(|(_, tag)| *tag))

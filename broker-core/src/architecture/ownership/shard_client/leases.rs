@@ -122,6 +122,9 @@ impl ShardClient {
                     lost.insert(conn);
                 }
                 RequestContext::Part { multi_ack, .. } => lost.extend(self.multi_acks.abandon(multi_ack)),
+                RequestContext::CleanBatch(parts) => {
+                    lost.extend(parts.into_iter().filter_map(|(number, _)| self.multi_acks.abandon(number)));
+                }
                 RequestContext::Progress { session, .. } => lost.extend(self.conns.get(&session.session_id)),
                 RequestContext::ProgressBatch(sessions) => {
                     lost.extend(sessions.iter().filter_map(|session| self.conns.get(&session.session_id)));

@@ -25,6 +25,7 @@ mod unlogged_publish;
 
 use super::peer::frame::{Frames, Qos0Recipient};
 use crate::architecture::admin::AdminStepResults;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId, SessionId, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::Gateway;
@@ -52,6 +53,8 @@ use takeover::BlockedTakeovers;
 #[derive(Debug)]
 pub(super) struct ShardClient {
     pub(super) placement: ShardMap,
+    /// The feature level that all members support.
+    pub(super) level: FeatureLevel,
     hot_shards: hot_shards::HotShards,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
@@ -98,6 +101,7 @@ impl ShardClient {
         let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
         ShardClient {
             placement,
+            level: FeatureLevel::FIRST,
             streams,
             hot_shards: hot_shards::HotShards::default(),
             requesting: ShardSet::default(),

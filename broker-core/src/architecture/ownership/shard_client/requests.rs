@@ -1,9 +1,7 @@
 //! The life of a request at the gateway: a client's intent is queued, sent to the shard's leader, resent
 //! after a leader change, and answered.
 
-use super::multi_shard_ack::ShardRequestKind;
 use super::stream::RequestContext;
-use super::stream::deferred::DeferredSubscription;
 use super::{ShardClient, admission};
 use crate::admin::AdminError;
 use crate::architecture::admin::AdminStepResult;
@@ -146,7 +144,11 @@ impl ShardClient {
         self.admission.on_dequeued(shard, sequence);
         self.yields.on_answer(on_commit.sessions());
 
+        let is_clean_request = on_commit.is_clean_request();
         self.on_verdict(on_commit, committed, verdict, shard, gateway, out);
+        if is_clean_request {
+            self.stream(shard).on_clean_subscription_answered(shard, out);
+        }
     }
 
     fn on_verdict(
@@ -203,35 +205,16 @@ impl ShardClient {
                 _ => self.evict(session, gateway),
             },
             RequestContext::Part { multi_ack, part } => {
-                let is_clean_request = part.is_clean_request();
-                match (part, verdict) {
-                    (
-                        ShardRequestKind::CleanSubscribe { filter, tag },
-                        ApplyResult::CleanBusy { tail, retained },
-                    ) => {
-                        let subscription = DeferredSubscription { multi_ack, filter, tag, retained };
-                        self.defer_clean_subscription(shard, subscription, tail, gateway.now());
-                    }
-                    (
-                        ShardRequestKind::CleanSubscribe { filter, tag },
-                        ApplyResult::CursorOpened { from },
-                    ) => {
-                        self.on_cursor_opened(shard, tag, filter.clone(), from, gateway);
-                        let part = ShardRequestKind::CleanSubscribe { filter, tag };
-                        self.on_part(
-                            multi_ack,
-                            part,
-                            committed,
-                            ApplyResult::Hearing { from },
-                            shard,
-                            gateway,
-                            out,
-                        );
-                    }
-                    (part, verdict) => self.on_part(multi_ack, part, committed, verdict, shard, gateway, out),
-                }
-                if is_clean_request {
-                    self.stream(shard).on_clean_subscription_answered(shard, out);
+                self.on_part(multi_ack, part, committed, verdict, shard, gateway, out);
+            }
+            RequestContext::CleanBatch(parts) => {
+                let mut results = match verdict {
+                    ApplyResult::CleanBatch(results) => results.into_iter(),
+                    _ => Vec::new().into_iter(),
+                };
+                for (multi_ack, part) in parts {
+                    let verdict = results.next().map_or(ApplyResult::Fenced, ApplyResult::from);
+                    self.on_part(multi_ack, part, committed.duplicate(), verdict, shard, gateway, out);
                 }
             }
             RequestContext::Retained { conn, op } => {

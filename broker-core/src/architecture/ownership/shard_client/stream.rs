@@ -37,6 +37,8 @@ pub(super) enum RequestContext {
     Touch { conn: ConnId, session: FencingToken, shard: ShardId },
     /// One part of an acknowledgement that combines the answers of several shards.
     Part { multi_ack: u64, part: ShardRequestKind },
+    /// The subscriptions of an `Op::CleanBatch`, each like `Part`.
+    CleanBatch(Vec<(u64, ShardRequestKind)>),
     /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
     /// next message to the client waits until the report is committed.
     Progress { session: FencingToken, receipt: Receipt },
@@ -59,7 +61,17 @@ pub(super) struct PublishContext {
 impl RequestContext {
     /// Whether the request belongs to a SUBSCRIBE or UNSUBSCRIBE of a clean session.
     pub(super) fn is_clean_request(&self) -> bool {
-        matches!(self, RequestContext::Part { part, .. } if part.is_clean_request())
+        self.parts().any(ShardRequestKind::is_clean_request)
+    }
+
+    /// The parts of acknowledgements that wait for the request.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &ShardRequestKind> {
+        let (one, batch) = match self {
+            RequestContext::Part { part, .. } => (Some(part), &[][..]),
+            RequestContext::CleanBatch(parts) => (None, &parts[..]),
+            _ => (None, &[][..]),
+        };
+        one.into_iter().chain(batch.iter().map(|(_, part)| part))
     }
 }
 

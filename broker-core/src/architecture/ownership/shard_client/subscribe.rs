@@ -4,6 +4,7 @@
 use super::ShardClient;
 use super::multi_shard_ack::{MultiShardAck, ShardRequestKind};
 use super::stream::RequestContext;
+use super::stream::deferred::DeferredSubscription;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
 use crate::auth::Permissions;
@@ -173,6 +174,17 @@ impl ShardClient {
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
+        let (part, verdict) = match (part, verdict) {
+            (ShardRequestKind::CleanSubscribe { filter, tag }, ApplyResult::CleanBusy { tail, retained }) => {
+                let subscription = DeferredSubscription { multi_ack: number, filter, tag, retained };
+                return self.defer_clean_subscription(shard, subscription, tail, gateway.now());
+            }
+            (ShardRequestKind::CleanSubscribe { filter, tag }, ApplyResult::CursorOpened { from }) => {
+                self.on_cursor_opened(shard, tag, filter.clone(), from, gateway);
+                (ShardRequestKind::CleanSubscribe { filter, tag }, ApplyResult::Hearing { from })
+            }
+            other => other,
+        };
         let Some(multi_ack) = self.multi_acks.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.
             if let (ShardRequestKind::CleanSubscribe { tag, .. }, ApplyResult::Hearing { from }) =

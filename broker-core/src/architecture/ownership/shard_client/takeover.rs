@@ -172,6 +172,7 @@ impl RequestContext {
             | RequestContext::Refusal { .. }
             | RequestContext::Touch { .. }
             | RequestContext::Retained { .. }
+            | RequestContext::CleanBatch(_)
             | RequestContext::Part { .. } => &[],
         }
     }

@@ -11,7 +11,7 @@ use broker_core::ids::{ConnId, LogIndex, ShardId};
 use broker_core::internal::inspect::StateView;
 use broker_core::internal::markers::{self, BuggifyPoint, HooksGuard, Marker, SimulationHooks};
 use broker_core::internal::probe::ProbeEvent;
-use broker_core::internal::shard::{GatewayId, Op, ShardState};
+use broker_core::internal::shard::{CleanChange, GatewayId, Op, ShardState};
 use broker_core::{Broker, TopicFilter};
 use chaos_checkers::checkers::CAUSE_SEPARATOR;
 use quorate_testbed::Testbed;
@@ -132,6 +132,18 @@ impl MismatchInspector {
         match entry.op {
             Op::SubscribeClean { filter, .. } => references.entry(filter).or_default().acquired += 1,
             Op::UnsubscribeClean { filter } => references.entry(filter).or_default().released += 1,
+            Op::CleanBatch(changes) => {
+                for change in changes {
+                    match change {
+                        CleanChange::Subscribe { filter, .. } => {
+                            references.entry(filter).or_default().acquired += 1
+                        }
+                        CleanChange::Unsubscribe { filter } => {
+                            references.entry(filter).or_default().released += 1
+                        }
+                    }
+                }
+            }
             _ => {}
         }
     }
