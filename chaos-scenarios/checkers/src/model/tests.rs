@@ -198,3 +198,15 @@ fn writes_on_one_connection_are_in_order_and_others_only_if_one_was_answered_fir
     assert!(!write(two).surely_before(write(three)) && !write(three).surely_before(write(two)));
     assert!(write(two).surely_before(write(four)) && !write(one).surely_before(write(four)));
 }
+
+#[test]
+fn a_pubcomp_before_the_pubrec_does_not_end_a_publish() {
+    let mut builder = HistoryBuilder::new();
+    let alice = builder.durable("alice");
+    let message = builder.publishes(alice, "t", QOS2, 1);
+    builder.got(alice, Packet::PubComp(Ack { id: 1, reason: 0x92 }));
+    let pubrec = builder.got(alice, Packet::PubRec(Ack { id: 1, reason: 0 }));
+    let model = model(&builder);
+    let message = &model.published[&message];
+    assert_eq!((message.acknowledged, message.completed), (Some(pubrec), None));
+}

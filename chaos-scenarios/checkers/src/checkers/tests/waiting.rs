@@ -1,7 +1,8 @@
 use crate::checkers::delivery::PROCESSED_BEFORE_DISCONNECT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use crate::checkers::waiting::ANSWERED_IN_TIME;
-use sim::history::{ClosedBy, ConnAck, Packet};
+use broker_core::event::Event;
+use sim::history::{ClosedBy, ConnAck, Connect, EventKind, Packet, Version};
 use sim::scenario::FaultKind;
 
 #[test]
@@ -54,6 +55,30 @@ fn a_client_that_is_never_let_in_is_found() {
         match reason {
             Some(0x87) => builder.holds(&[ANSWERED_IN_TIME]),
             _ => assert_eq!(builder.violation(ANSWERED_IN_TIME).client, Some(alice), "{reason:?}"),
+        }
+    }
+}
+
+#[test]
+fn the_recorded_reason_decides_whether_a_refusal_of_mqtt_3_is_an_answer() {
+    for (code, is_answer) in [(0x97, true), (0x88, false)] {
+        let mut builder = HistoryBuilder::new();
+        builder.push(EventKind::ExactTiming);
+        builder.starts();
+        let alice = builder.durable("alice");
+        builder.leaves(alice, 0);
+        for _ in 0..6 {
+            let conn = builder.call(alice, Connect { version: Version::V311, ..builder.connect_of(alice) });
+            builder.wait_ms(1_000);
+            builder.emits(Event::Refused { conn, peer: "alice".into(), code, why: String::new() });
+            builder.got(alice, Packet::ConnAck(ConnAck::bare(0x88)));
+            builder.closes(alice, ClosedBy::Client);
+        }
+        builder.ends();
+        if is_answer {
+            builder.holds(&[ANSWERED_IN_TIME]);
+        } else {
+            assert_eq!(builder.violation(ANSWERED_IN_TIME).client, Some(alice));
         }
     }
 }
