@@ -259,7 +259,7 @@ fn debt(
     };
     let excuse = || {
         let own = model.reasons(lifetime.client_id, message.tag).find(|(index, reason)| {
-            !is_superseded_denial(model, message, *index) && prevents_delivery(model, *reason)
+            !is_superseded_denial(model, message, *index) && prevents_delivery(model, message, *reason)
         });
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| match (sub.is_shared(), queue) {
@@ -291,13 +291,14 @@ fn debt(
     })
 }
 
-/// Whether `reason` can keep an acknowledged message from a subscriber. The limits of retained messages either refuse
-/// a publish or deliver it unretained. But another node or site may refuse its copy, and an older version drops it.
-fn prevents_delivery(model: &Model<'_>, reason: DropReason) -> bool {
+/// Whether `reason` can keep the acknowledged `message` from a subscriber. The limits of retained messages either
+/// refuse a publish or deliver it unretained. But another node or site may refuse its copy, and a lower feature
+/// level drops it.
+fn prevents_delivery(model: &Model<'_>, message: &Publication<'_>, reason: DropReason) -> bool {
     reason != DropReason::RetainedFull
         || !model.faults.has_single_session_store()
         || model.scenario.bridge_count() > 0
-        || model.scenario.faults.iter().any(|fault| fault.kind.upgrades_from().is_some())
+        || !model.has_lossless_queues(message.first().index)
 }
 
 /// Whether the record `index` denies one transmission of the acknowledged `message`, although the broker
@@ -342,7 +343,7 @@ fn any_reason(
     let counts = |client_id, reason| match reason {
         DropReason::SessionEnded => stays,
         DropReason::NotAuthorized => !may_always_read || (stays && has_reconnected(client_id)),
-        _ => prevents_delivery(model, reason),
+        _ => prevents_delivery(model, message, reason),
     };
     let mut recorded = model.drops.iter().filter(|((holder, dropped), _)| {
         *dropped == message.tag && holder.is_none_or(|holder| may_queue_for_group(model, holder, sub))

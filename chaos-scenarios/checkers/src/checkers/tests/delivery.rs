@@ -234,6 +234,7 @@ fn undelivered() -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     builder.emits(Event::Durable { write: WriteId(1) });
     builder.push(EventKind::ExactTiming);
+    builder.starts();
     let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     (builder, bob, message)
