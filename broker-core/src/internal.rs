@@ -119,7 +119,8 @@ pub mod message {
 }
 
 pub mod probe {
-    pub use crate::probe::{BacklogProbe, FrameView, ProbeEvent};
+    pub use crate::probe::{FrameView, ProbeEvent};
+    pub use crate::shard::backlog::probe::BacklogProbe;
 }
 
 pub mod raft {

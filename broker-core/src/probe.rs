@@ -3,16 +3,13 @@
 //! `probe!(step)` reports a [`ProbeEvent`], or a value that converts into an optional one. The argument is
 //! evaluated only while the simulator records probes, and the macro generates no code without the cargo
 //! feature `simulation`. `probe!(state: shard_state)` lets the simulator read a shard's state, and
-//! `probe!(backlog: step)` reports a [`BacklogProbe`] in every simulated run. A probe changes nothing.
+//! `probe!(backlog: step)` reports a `BacklogProbe` in every simulated run. A probe changes nothing.
 
-use crate::base::ids::{ConnId, LogIndex, NodeId, Offset, PacketId, QueuePos, ShardId};
-use crate::event::DropReason;
+use crate::base::ids::{ConnId, LogIndex, NodeId, PacketId, QueuePos, ShardId};
 use crate::message::Message;
 use crate::shard::{ApplyResult, FencingToken, GatewayId, Op, ShardEntry};
-use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use bytestring::ByteString;
-use std::rc::Rc;
 
 #[cfg(feature = "simulation")]
 macro_rules! probe {
@@ -20,7 +17,7 @@ macro_rules! probe {
         $crate::markers::probe_state($state)
     };
     (backlog: $step:expr) => {
-        $crate::markers::probe_backlog::<$crate::probe::BacklogProbe>(|| $step)
+        $crate::markers::probe_backlog::<$crate::shard::backlog::probe::BacklogProbe>(|| $step)
     };
     ($step:expr) => {
         $crate::markers::probe::<$crate::probe::ProbeEvent>(|| $step.into())
@@ -31,7 +28,7 @@ macro_rules! probe {
 macro_rules! probe {
     (state: $state:expr) => {};
     (backlog: $step:expr) => {{
-        let _ = || -> $crate::probe::BacklogProbe { $step };
+        let _ = || -> $crate::shard::backlog::probe::BacklogProbe { $step };
     }};
     ($step:expr) => {{
         // The closure is never called. It keeps the step's variables in use.
@@ -85,17 +82,6 @@ impl ProbeEvent {
     pub(crate) fn applied(index: Option<LogIndex>, entry: &ShardEntry, verdict: &ApplyResult) -> Self {
         ProbeEvent::Applied { index, entry: Box::new(entry.clone()), verdict: verdict.clone() }
     }
-}
-
-/// A step of messages on disk. The broker reports only how many of them it drops, and these steps let the
-/// simulator name them.
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum BacklogProbe {
-    /// A shard has moved `messages` into `segment`.
-    Sealed { segment: SegmentId, messages: Vec<(Offset, Rc<Message>)> },
-    /// The queue of `client_id` has dropped the message at `offset` of `segment`.
-    Dropped { segment: SegmentId, offset: Offset, client_id: ByteString, reason: DropReason },
 }
 
 /// The fields of a frame between a gateway and a leader, or between two leaders.

@@ -92,7 +92,8 @@ pub struct CommitProof(pub(super) ());
 
 impl CommitProof {
     /// A second proof of the same entry, if that entry answers several requests.
+    #[expect(clippy::unused_self, reason = "the caller must hold a proof")]
     pub(crate) fn duplicate(&self) -> Self {
-        CommitProof(self.0)
+        CommitProof(())
     }
 }

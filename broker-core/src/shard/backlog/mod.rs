@@ -6,6 +6,7 @@
 mod expiries;
 mod index;
 mod page_cache;
+pub(crate) mod probe;
 pub(crate) mod segment;
 pub(crate) mod segments;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::expiries::MessageExpiries;
 use super::page_cache::PageCache;
+use super::probe::BacklogProbe;
 use super::segment::{BacklogSegment, PageLocation, decode_page};
 use super::{MessageLookup, MessagesByOffset, StoredMessage, weight};
 use crate::base::backlog_policy::BacklogPolicy;
@@ -11,7 +12,6 @@ use crate::base::shared_map::SharedMap;
 use crate::base::snapshot_reader::SnapshotReader;
 use crate::base::time::WallTime;
 use crate::message::Message;
-use crate::probe::BacklogProbe;
 use crate::wal::message_files::{SegmentExtent, SegmentId};
 use bytes::Bytes;
 use std::cell::RefCell;

@@ -136,10 +136,10 @@ impl MismatchInspector {
                 for change in changes {
                     match change {
                         CleanChange::Subscribe { filter, .. } => {
-                            references.entry(filter).or_default().acquired += 1
+                            references.entry(filter).or_default().acquired += 1;
                         }
                         CleanChange::Unsubscribe { filter } => {
-                            references.entry(filter).or_default().released += 1
+                            references.entry(filter).or_default().released += 1;
                         }
                     }
                 }
