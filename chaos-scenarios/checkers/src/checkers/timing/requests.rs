@@ -21,7 +21,8 @@ use sim::history::{EventKind, Packet};
 ///   client, and at the response to an earlier request. A PUBLISH needs the shards of its session and of its
 ///   connection's topics. Any other request needs all shards.
 /// - A CONNECT may wait 1 s for the previous connection of its session, if that connection has unanswered
-///   requests or any node or link is impaired. It may wait four commits for each competing CONNECT.
+///   requests or any node or link is impaired. It may wait four commits for each competing CONNECT, and
+///   another 1 s for each that an impaired node accepts first: that connection must be taken over too.
 /// - A CONNECT may wait until its node has applied the packets of a closed earlier connection, for at most
 ///   three commits for each unanswered SUBSCRIBE or UNSUBSCRIBE: these are applied one at a time.
 /// - If a node or link fails or is slow, a PUBLISH to a clean session may wait 2 s for a delivery that
@@ -144,7 +145,9 @@ fn due_at(
     let due_at = deadline(from, bound, excused.clone());
     let waiting = (model.at(request.sent), due_at);
     let timeout = match (request.kind, topic) {
-        (RequestKind::Connect, _) if may_wait_for_yield(model, availability, conn, waiting) => YIELD_TIMEOUT,
+        (RequestKind::Connect, _) if may_wait_for_yield(model, availability, conn, waiting) => {
+            YIELD_TIMEOUT * (1 + impaired_winners(model, availability, conn, waiting))
+        }
         (_, Some(topic)) if may_lose_confirmation(model, availability, &topic, waiting) => UNLOGGED_TIMEOUT,
         (_, Some(_)) if availability.impaired(waiting.0, waiting.1).next().is_some() => ASK_ALL_VOTERS,
         _ => return due_at,
@@ -280,6 +283,29 @@ fn may_wait_for_yield(
     model.faults.is_cluster()
         && others.peek().is_some()
         && (availability.impaired(from, until).next().is_some() || others.any(is_busy))
+}
+
+/// The number of earlier CONNECTs of the same client that an impaired node accepts while `conn` waits.
+fn impaired_winners(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    (from, until): Interval,
+) -> u32 {
+    let is_impaired = |node| {
+        availability.impaired(from, until).any(|one| match one.target {
+            ImpairmentTarget::Node(other) => other == node,
+            ImpairmentTarget::Link(a, b) => a == node || b == node,
+        })
+    };
+    let waiting = conn.opened..conn.connack.map_or(usize::MAX, |(index, ..)| index);
+    let winners = model.events().filter(|(index, node, event)| {
+        matches!(event, Event::Connected { conn: winner, .. }
+            if waiting.contains(index)
+                && model.rivals(conn).any(|other| other.id == *winner && other.opened < conn.opened)
+                && is_impaired(*node))
+    });
+    winners.count() as u32
 }
 
 /// Whether a publish to `topic` that bypasses the Raft log may have timed out waiting for a subscriber's
