@@ -234,7 +234,6 @@ fn undelivered() -> (HistoryBuilder, ClientIndex, MessageId) {
     let mut builder = HistoryBuilder::new();
     builder.emits(Event::Durable { write: WriteId(1) });
     builder.push(EventKind::ExactTiming);
-    builder.starts();
     let (alice, bob) = builder.publisher_and_subscriber("t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     (builder, bob, message)
@@ -262,7 +261,11 @@ fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber
 
 #[test]
 fn the_limit_of_retained_messages_excuses_no_missing_delivery() {
-    let (mut builder, _, lost) = undelivered();
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    builder.push(EventKind::ExactTiming);
+    let (alice, _) = builder.publisher_and_subscriber("t", QOS1);
+    let lost = builder.says(alice, "t", QOS1);
     let reason = DropReason::RetainedFull;
     builder.emits(Event::Dropped { client_id: None, topic: "t".into(), payload: lost.payload(0), reason });
     builder.ends();
