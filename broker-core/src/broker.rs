@@ -90,6 +90,9 @@ pub struct OpenOptions {
     /// The node behaves like a build with this highest feature level: it reads, writes and sends no newer
     /// formats. The simulator uses this to test mixed-version clusters. A federated node ignores it.
     pub max_level: FeatureLevel,
+    /// The highest feature level at which a new cluster starts to serve while a founder is absent. The simulator
+    /// lowers it to model a cluster that an older release has founded.
+    pub founding_level: FeatureLevel,
     /// The shard key and the placement policy of a new cluster.
     pub founding_key: FoundingKey,
     /// Makes the node federated. It then stores all its data locally, like a standalone node, and forwards
@@ -101,6 +104,7 @@ impl Default for OpenOptions {
     fn default() -> Self {
         OpenOptions {
             max_level: FeatureLevel::NEWEST,
+            founding_level: FeatureLevel::NEWEST,
             founding_key: FoundingKey::WHOLE_TOPIC,
             federation: None,
         }
@@ -120,16 +124,15 @@ pub fn open_with(
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
-    let OpenOptions { max_level, founding_key: key, federation } = options;
-    if let Some(federation) = federation {
+    if let Some(federation) = options.federation {
         return open_federated(federation, setup, recovered, now);
     }
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
-        Some(cluster) => open_member(max_level, key, setup, cluster, &recovered, now),
+        Some(cluster) => open_member(options, setup, cluster, &recovered, now),
         None => {
             let (id, seed) = (setup.node, setup.seed);
-            let parts = open_standalone_parts(max_level, false, setup, recovered, now)?;
+            let parts = open_standalone_parts(options.max_level, false, setup, recovered, now)?;
             Ok(Node::new(id, seed, now, parts.time_at_start, parts.gateway, Box::new(parts.routing)))
         }
     }?;
@@ -156,8 +159,7 @@ fn open_federated(
 }
 
 fn open_member(
-    max_level: FeatureLevel,
-    key: FoundingKey,
+    OpenOptions { max_level, founding_level, founding_key: key, .. }: OpenOptions,
     setup: Setup,
     cluster: ClusterSetup,
     recovered: &Recovered,
@@ -173,6 +175,7 @@ fn open_member(
         seed: setup.seed,
         limits: QueueLimits::from(&setup.limits),
         snapshot_log_bytes: setup.snapshot_log_bytes,
+        founding_level,
     };
     let mut routing =
         OwnershipNode::open(max_level, key, member, recovered, now).map_err(OpenError::Member)?;

@@ -41,6 +41,7 @@ impl Testbed {
             max_level: config.max_level,
             founding_key: config.key,
             federation: config.federation,
+            ..OpenOptions::default()
         };
         let mut opened = broker::open_with(options, setup, recovered, self.now)?;
         config.messages.iter().for_each(|options| opened.annotate_messages(options.clone()));

@@ -143,7 +143,7 @@ impl SimHost {
     }
 
     /// Whether the process is suspended.
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         self.faults.paused
     }
 

@@ -116,8 +116,12 @@ impl Process {
             Architecture::Federated(federation) => Some(federation),
             _ => None,
         };
-        let options =
-            OpenOptions { max_level: program, founding_key: cx.scenario.founding_key(), federation };
+        let options = OpenOptions {
+            max_level: program,
+            founding_level: cx.scenario.founding_level(),
+            founding_key: cx.scenario.founding_key(),
+            federation,
+        };
         let broker = guarded(|| factory.open(options, setup, recovered, now));
         let mut broker = broker?.map_err(ExitReason::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);

@@ -2,6 +2,7 @@
 
 use super::{Action, Architecture, BrokerOption, FaultKind};
 use super::{NodeSpec, Scenario, Threshold};
+use broker_core::FeatureLevel;
 use broker_core::TopicFilter;
 use broker_core::ids::NodeId;
 use broker_core::internal::annotation::MessageOptions;
@@ -112,6 +113,13 @@ impl Scenario {
     /// The shard key and the placement policy of the new cluster.
     pub fn founding_key(&self) -> FoundingKey {
         FoundingKey { extension: self.extension(), ..self.shard_key() }
+    }
+
+    /// The feature level at which the cluster starts to serve. A scenario with upgrades models a cluster that the
+    /// oldest of its versions has founded.
+    pub fn founding_level(&self) -> FeatureLevel {
+        let old_levels = self.faults.iter().filter_map(|fault| fault.kind.upgrades_from());
+        old_levels.min().unwrap_or(FeatureLevel::NEWEST)
     }
 
     /// The topic levels by which the new cluster selects a shard. The whole topic is used if the scenario has

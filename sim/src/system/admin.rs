@@ -50,13 +50,12 @@ impl BrokerSystem<'_> {
     }
 
     /// Sends the operator's pending membership change to a running node of the first site. Each request tries the next
-    /// node.
+    /// node. A paused node gets none, because it does not answer the handshake that precedes a real request.
     pub(super) fn send_operator_request(&mut self, world: &mut World<Self>) {
         let Some((request, input)) = self.operator.next_request() else { return };
         let (first, count) = (usize::try_from(request).unwrap_or(0), self.first_site_len());
-        if let Some(node) =
-            (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
-        {
+        let responds = |node: &Node| world.is_running(*node) && !world.host(*node).is_paused();
+        if let Some(node) = (0..count).map(|offset| Node((first + offset) % count)).find(responds) {
             self.input(world, node, input);
         }
         world.context.schedule_in(REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));

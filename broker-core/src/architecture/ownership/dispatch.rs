@@ -61,7 +61,10 @@ impl OwnershipNode {
                 self.on_hello(peer, hello, levels, gateway.turn());
             }
             Ok(Frame::UnsupportedLevel(level)) => {
-                gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
+                // The frame can be meant for this node's process from before an upgrade.
+                if level > self.max_level {
+                    gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
+                }
             }
             Ok(Frame::HandshakeRejected(why)) => self.on_refused(peer, why, gateway.turn()),
             Ok(Frame::StartQuery(known)) => self.on_start_query(peer, known, gateway.turn()),

@@ -201,11 +201,11 @@ impl OwnershipNode {
             let frame = Frame::Raft { shard: META, message };
             OutgoingFrame { to, frame }
         }));
-        let common_level = |metadata: &ClusterMetadata| self.peers.common_level(metadata);
+        let target_level = |metadata: &ClusterMetadata| self.peers.target_level(metadata);
         meta.identity.candidate = self.identity_candidate;
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         let metadata =
-            meta.advance(common_level, self.placement_policy, &self.disks.full_members(self.node), cx);
+            meta.advance(target_level, self.placement_policy, &self.disks.full_members(self.node), cx);
         let (needs_advance, decided) = (meta.group.needs_advance(), meta.identity.decided.take());
         let is_dirty = !meta.group.is_settled(&self.log) || metadata.is_some();
         self.replicas.set_meta_dirty(is_dirty);

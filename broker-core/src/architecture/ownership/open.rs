@@ -92,6 +92,8 @@ pub struct MemberSetup {
     /// size of the last snapshot is larger, that is the threshold. A small state may be snapshotted
     /// earlier.
     pub snapshot_log_bytes: u64,
+    /// The highest feature level at which a new cluster starts to serve while a founder is absent.
+    pub founding_level: FeatureLevel,
 }
 
 impl OwnershipNode {
@@ -108,7 +110,7 @@ impl OwnershipNode {
         recovered: &Recovered,
         now: Instant,
     ) -> Result<Self, MemberOpenError> {
-        let MemberSetup { node, cluster, seed, limits, snapshot_log_bytes } = setup;
+        let MemberSetup { node, cluster, seed, limits, snapshot_log_bytes, founding_level } = setup;
         let last = recovered.records.last().map(|record| record.lsn);
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
         let OpenedNodeLog { mut log, replicas: mut found, metadata: recorded } =
@@ -141,7 +143,7 @@ impl OwnershipNode {
             limits,
             group_limits: cluster.groups,
             log,
-            peers: PeerTable::new(node, max_level),
+            peers: PeerTable::new(node, max_level, founding_level),
             leaders: LeaderTable::new(cluster.shards),
             shard_client,
             unlogged: UnloggedReceiver::default(),

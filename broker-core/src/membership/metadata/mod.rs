@@ -135,8 +135,8 @@ pub(crate) enum MetaOp {
     Gone(NodeId),
     /// The no-op entry that a new leader of the meta group appends.
     Lead,
-    /// Raises the feature level to `level`, which is [`FeatureLevel::OLDEST_SERVED`] or which all members
-    /// in metadata `version` support. Ignored if the metadata has changed since.
+    /// Raises the feature level to `level`, which all members in metadata `version` support. Below
+    /// [`FeatureLevel::OLDEST_SERVED`], a majority suffices. Ignored if the metadata has changed since.
     Raise { version: u64, level: FeatureLevel },
     /// Changes the replicated settings.
     Settings { id: ChangeId, change: SettingsChange },

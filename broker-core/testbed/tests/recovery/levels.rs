@@ -12,19 +12,41 @@ fn shard_levels(bed: &Testbed) -> Vec<FeatureLevel> {
     levels
 }
 
+/// Starts nodes 1 and 2 of three founders, and checks that they serve. Node 1 supports the levels up to `level`.
+fn found_without_node_3(seed: u64, level: FeatureLevel) -> Testbed {
+    let mut bed = stopped(3, 100 * seed);
+    bed.config.max_level = level;
+    bed.start(1);
+    bed.config.max_level = FeatureLevel::NEWEST;
+    bed.start(2);
+    bed.advance(ELECTIONS);
+    let client = connect(&mut bed, 1);
+    assert_eq!(connacks(&bed, client), [ReasonCode::Success]);
+    bed
+}
+
 #[test]
-fn two_of_three_founders_serve_at_the_oldest_level_until_the_third_starts() {
+fn two_of_three_founders_serve_at_the_highest_level_that_both_support() {
     for seed in 0..SEEDS {
-        let mut bed = stopped(3, 100 * seed);
-        (1..=2).for_each(|node| bed.start(node));
-        bed.advance(ELECTIONS);
-        let client = connect(&mut bed, 1);
-        assert_eq!(connacks(&bed, client), [ReasonCode::Success]);
-        assert_eq!(shard_levels(&bed), [FeatureLevel::OLDEST_SERVED]);
-        bed.start(3);
-        bed.advance(ELECTIONS);
-        assert_eq!(shard_levels(&bed), [FeatureLevel::NEWEST]);
+        for level in [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST] {
+            assert_eq!(shard_levels(&found_without_node_3(seed, level)), [level]);
+        }
     }
+}
+
+#[test]
+fn a_late_founder_of_an_older_version_is_refused_until_it_is_upgraded() {
+    let mut bed = found_without_node_3(0, FeatureLevel::NEWEST);
+    bed.config.max_level = FeatureLevel::OLDEST_SERVED;
+    bed.start(3);
+    bed.advance(ELECTIONS);
+    assert_eq!(reporters(&bed, |event| matches!(event, Event::ProgramTooOld { .. })), [3].into());
+    bed.kill(3);
+    bed.config.max_level = FeatureLevel::NEWEST;
+    bed.start(3);
+    bed.advance(ELECTIONS);
+    let client = connect(&mut bed, 3);
+    assert_eq!(connacks(&bed, client), [ReasonCode::Success]);
 }
 
 #[test]

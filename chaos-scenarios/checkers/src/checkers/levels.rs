@@ -19,12 +19,13 @@ use std::collections::BTreeMap;
 pub(super) const FEATURE_LEVEL_SUPPORTED: Checker = Checker {
     number: 42,
     name: "FeatureLevelSupported",
-    statement: "no member or shard serves a client below feature level 6, a cluster uses a higher level only \
-                if every member supports it, and no member returns to a lower level",
+    statement: "no member serves a client below the feature level of the founders' version, nor a shard below \
+                level 6; a cluster uses a higher level only if every member supports it, and no member \
+                returns to a lower level",
     clause: "ours",
     check: |model| {
         Verdict::first(
-            serves_below_oldest(model)
+            serves_below_founders(model)
                 .or_else(|| shard_below_oldest(model))
                 .or_else(|| too_early(model))
                 .or_else(|| falls_back(model)),
@@ -51,8 +52,8 @@ struct MemberReport<'a> {
     members: &'a [NodeId],
 }
 
-/// A member that accepts a client below [`FeatureLevel::OLDEST_SERVED`].
-fn serves_below_oldest(model: &Model<'_>) -> Option<Violation> {
+/// A member that accepts a client below the feature level of the version that has founded the cluster.
+fn serves_below_founders(model: &Model<'_>) -> Option<Violation> {
     let reports: Vec<MemberReport<'_>> = accounts(model).collect();
     let connected = BTreeMap::from_iter(model.events().filter_map(|(index, _, event)| match event {
         Event::Connected { conn, .. } => Some((*conn, index)),
@@ -66,7 +67,7 @@ fn serves_below_oldest(model: &Model<'_>) -> Option<Violation> {
         let until = exit.map_or(accepted, |down| down.index.min(accepted));
         let report = reports.iter().rfind(|report| report.node == node && report.index < until)?;
         model.cases.judged("accepted connections");
-        (report.level < FeatureLevel::OLDEST_SERVED).then(|| {
+        (report.level < model.scenario.founding_level()).then(|| {
             let what = format!("node {node} accepted {} at feature level {}", conn.client, report.level);
             Violation::at(model, accepted, what).after([report.index])
         })
@@ -162,7 +163,7 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
 }
 
 /// Finds a member that does not use the newest feature level at the end of the run, when all members run the
-/// newest version. Above [`FeatureLevel::OLDEST_SERVED`], the level rises only while all members are linked.
+/// newest version. Above the founders' level, the level rises only while all members are linked.
 /// With an absent member, the expected level is therefore that one, or the highest that any member has reported.
 pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
@@ -171,12 +172,11 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
         !model.faults.downs.iter().any(|down| down.node == account.node && down.index > account.index)
     };
     let highest = accounts(model).map(|account| account.level).max()?;
+    let founding_level = model.scenario.founding_level();
     last.values().filter(is_up).find_map(|account| {
         let (node, level) = (account.node, account.level);
         let (expected, reason) = match account.members.iter().any(|member| stays_absent(model, *member)) {
-            true if highest < FeatureLevel::OLDEST_SERVED => {
-                (FeatureLevel::OLDEST_SERVED, "a majority could commit")
-            }
+            true if highest < founding_level => (founding_level, "a majority could commit"),
             true => (highest, "the cluster had reached"),
             false => (FeatureLevel::NEWEST, "all members could use"),
         };

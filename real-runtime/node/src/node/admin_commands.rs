@@ -113,7 +113,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// Waits while the cluster is about to raise its feature level, for at most `LEVEL_RAISE_TIMEOUT`. A
-    /// raise above level 6 needs all members, so a cluster that loses a member before the raise lacks the new
+    /// raise after an upgrade needs all members, so a cluster that loses a member before the raise lacks the new
     /// features until that member returns.
     pub async fn await_level_raise(shared: &SharedNode<S>) {
         let raised = poll_fn(|context| {

@@ -58,7 +58,7 @@ impl AdminBackend for OwnershipNode {
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        self.peers.common_level(&self.metadata).unwrap_or(FeatureLevel::OLDEST_SERVED) > self.metadata.level()
+        self.peers.target_level(&self.metadata) > self.metadata.level()
     }
 
     fn start_read_barrier(&mut self) -> ReadBarrier {

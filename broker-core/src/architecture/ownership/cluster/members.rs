@@ -5,8 +5,8 @@
 //! Each member lists the feature levels that it supports in the peer handshake. The leader of the
 //! meta group raises the cluster's level when it is connected to every member and all of them
 //! support a higher one. A member that does not support the cluster's level receives only a
-//! rejection. A new or older cluster first commits [`FeatureLevel::OLDEST_SERVED`] with a majority, and
-//! serves no client before that.
+//! rejection. A cluster below [`FeatureLevel::OLDEST_SERVED`], such as a new one, serves no client. It rises to
+//! the level of the linked members with a majority.
 
 use super::meta_group;
 use super::meta_group::MetaReplica;

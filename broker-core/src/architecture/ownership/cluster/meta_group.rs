@@ -158,12 +158,12 @@ impl MetaReplica {
         }
     }
 
-    /// Applies committed entries, and returns the metadata if it has changed. `common_level`
-    /// returns the highest feature level that every member supports, if known. The disks of the
+    /// Applies committed entries, and returns the metadata if it has changed. `target_level`
+    /// returns the feature level to which the cluster may rise. The disks of the
     /// members in `full` are full.
     pub(crate) fn advance(
         &mut self,
-        common_level: impl FnOnce(&ClusterMetadata) -> Option<FeatureLevel>,
+        target_level: impl FnOnce(&ClusterMetadata) -> FeatureLevel,
         policy: &dyn PlacementPolicy,
         full: &[NodeId],
         cx: &mut NodeContext<'_>,
@@ -187,7 +187,7 @@ impl MetaReplica {
             self.group.provide_snapshot(&self.snapshot());
         }
         self.plan(policy, cx.linked, full);
-        self.raise(common_level);
+        self.raise(target_level);
         (self.metadata.version() != before).then(|| self.metadata.clone())
     }
 
@@ -274,14 +274,13 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes a higher feature level once every member supports it. A majority suffices for
-    /// [`FeatureLevel::OLDEST_SERVED`], because an absent member that lacks this level will be refused anyway.
-    fn raise(&mut self, common_level: impl FnOnce(&ClusterMetadata) -> Option<FeatureLevel>) {
+    /// Proposes the feature level that `target_level` returns, if it is higher than the cluster's.
+    fn raise(&mut self, target_level: impl FnOnce(&ClusterMetadata) -> FeatureLevel) {
         if !self.leader.as_ref().is_some_and(|leader| leader.is_current) {
             return;
         }
         let version = self.metadata.version();
-        let level = common_level(&self.metadata).unwrap_or(FeatureLevel::OLDEST_SERVED);
+        let level = target_level(&self.metadata);
         if level > self.metadata.level()
             && self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
             && self.propose(MetaOp::Raise { version, level }, None)

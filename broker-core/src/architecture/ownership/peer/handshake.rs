@@ -164,10 +164,13 @@ impl OwnershipNode {
     /// Refuses the peers that passed the handshake's feature level check, but do not support the level of
     /// `next`, the metadata that this node is about to adopt.
     pub(crate) fn refuse_outdated_peers(&mut self, next: &ClusterMetadata, turn: &mut LoopTurn) {
-        // A member in both versions supported the level when it rose. Its link can still show a lower
-        // level if it leads to the process from before the upgrade, and then times out.
-        let is_upgraded =
-            |peer: &NodeId| self.metadata.members().contains_key(peer) && next.members().contains_key(peer);
+        // A cluster that serves rises only to a level that all its members support. The link to such a member can
+        // still show a lower level if it leads to the process from before the upgrade, and then times out.
+        let is_upgraded = |peer: &NodeId| {
+            self.metadata.level() >= FeatureLevel::OLDEST_SERVED
+                && self.metadata.members().contains_key(peer)
+                && next.members().contains_key(peer)
+        };
         let outdated: Vec<(NodeId, FeatureLevel)> = self
             .peers
             .levels
@@ -235,6 +238,7 @@ impl PeerTable {
             return false;
         }
         self.levels.insert(peer, theirs.newest);
+        self.founding_level = self.founding_level.min(theirs.newest);
         true
     }
 

@@ -36,6 +36,8 @@ pub(super) struct PeerTable {
     own: NodeId,
     /// The highest feature level that this binary supports.
     max_level: FeatureLevel,
+    /// The highest feature level that this node and all peers that have linked since its start support.
+    founding_level: FeatureLevel,
     /// The identity that this node sends in the handshake.
     hello: PeerHello,
     /// The highest feature level that each connected peer supports.
@@ -54,10 +56,11 @@ pub(super) struct PeerTable {
 }
 
 impl PeerTable {
-    pub(super) fn new(own: NodeId, max_level: FeatureLevel) -> Self {
+    pub(super) fn new(own: NodeId, max_level: FeatureLevel, founding_level: FeatureLevel) -> Self {
         PeerTable {
             own,
             max_level,
+            founding_level: founding_level.min(max_level),
             hello: PeerHello { folder: 0, boot_epoch: 0, start: 0 },
             levels: BTreeMap::new(),
             handshakes: BTreeMap::new(),
@@ -95,9 +98,18 @@ impl PeerTable {
         self.levels.get(&peer).copied()
     }
 
+    /// The feature level to which the cluster may rise.
+    ///
+    /// A cluster below [`FeatureLevel::OLDEST_SERVED`] serves nobody, so it does not wait for absent members. It
+    /// takes the level of the linked ones, which include the majority that has elected the meta group's leader.
+    pub(super) fn target_level(&self, metadata: &ClusterMetadata) -> FeatureLevel {
+        let has_served = metadata.level() >= FeatureLevel::OLDEST_SERVED;
+        self.common_level(metadata).unwrap_or(if has_served { metadata.level() } else { self.founding_level })
+    }
+
     /// The highest feature level that all members support. `None` while any member is disconnected, because
     /// that member may run an older binary.
-    pub(super) fn common_level(&self, metadata: &ClusterMetadata) -> Option<FeatureLevel> {
+    fn common_level(&self, metadata: &ClusterMetadata) -> Option<FeatureLevel> {
         let known =
             |member: &NodeId| if *member == self.own { Some(self.max_level) } else { self.level_of(*member) };
         metadata.members().keys().map(known).collect::<Option<Vec<FeatureLevel>>>()?.into_iter().min()

@@ -27,8 +27,8 @@ fn founded() -> HistoryBuilder {
 }
 
 #[test]
-fn a_member_accepts_clients_only_from_the_oldest_served_level_on() {
-    for (level, holds) in [(FeatureLevel::new(5), false), (FeatureLevel::OLDEST_SERVED, true)] {
+fn a_member_accepts_clients_only_from_the_level_of_the_founders_on() {
+    for (level, holds) in [(FeatureLevel::OLDEST_SERVED, false), (FeatureLevel::NEWEST, true)] {
         let mut builder = founded();
         knows(&mut builder, HERE, level, &[1, 2, 3]);
         builder.durable("alice");
@@ -176,7 +176,7 @@ fn a_member_that_is_left_behind_is_found() {
 }
 
 #[test]
-fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreading() {
+fn a_permanently_failed_founder_does_not_keep_the_level_from_rising_or_spreading() {
     let node = NodeId(2);
     let with_failure = || {
         let mut builder = founded();
@@ -185,11 +185,11 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
     };
     let mut never_raised = with_failure();
     never_raised.ends();
-    assert!(never_raised.violation(CONVERGES_CHECKER).what.contains("a majority could commit 6"));
+    assert!(never_raised.violation(CONVERGES_CHECKER).what.contains("a majority could commit 7"));
 
     let mut serving = with_failure();
     for node in [HERE, ELSEWHERE] {
-        knows(&mut serving, node, FeatureLevel::OLDEST_SERVED, &[1, 2, 3]);
+        knows(&mut serving, node, FeatureLevel::NEWEST, &[1, 2, 3]);
     }
     serving.ends();
     serving.holds(&[CONVERGES_CHECKER, FEATURE_LEVEL_SUPPORTED]);
