@@ -50,9 +50,9 @@ pub(super) const PUBREL_RESENT: Checker = Checker {
 
 fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
     let bridges = BridgeHistory::of(model);
-    for (lifetime, subs, deliveries) in model.sessions() {
+    for (lifetime, subs, _) in model.sessions() {
         let mut live: BTreeMap<MessageId, Vec<&Delivery<'_>>> = BTreeMap::new();
-        for delivery in deliveries.iter().filter(|delivery| delivery.begins() && !delivery.retained) {
+        for delivery in model.distinct_deliveries(lifetime).filter(|delivery| !delivery.retained) {
             if let Some(tag) = delivery.tag {
                 live.entry(tag).or_default().push(delivery);
             }
@@ -67,8 +67,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
-            let unlocked = copies.iter().filter(|copy| model.is_unlocked_copy(lifetime, copy)).count();
-            if exact && copies.len() - unlocked > routes(lifetime, subs, message, last.index).max(1) {
+            if exact && copies.len() > routes(lifetime, subs, message, last.index).max(1) {
                 let what = format!(
                     "{tag} on '{}', published with QoS 2, was delivered {} times to '{}'",
                     message.topic,

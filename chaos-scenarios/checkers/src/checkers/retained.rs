@@ -76,6 +76,7 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
 /// Exemptions:
 /// - Each SUBSCRIBE that may have requested a message allows one copy with RETAIN. Retain As Published allows
 ///   one more for each transmission by the publisher and each shared subscription.
+/// - A message that is delivered with QoS 1, and was locked after its first copy.
 /// - A message may arrive both live and retained if it was resent, if several subscriptions match, or if the
 ///   subscription is shared, is from an earlier session or has Retain As Published.
 /// - A message may arrive neither live nor retained (a gap) if the run may lose acknowledged data, if the
@@ -394,9 +395,7 @@ fn calm_around(
 fn flags_and_counts(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(lifetime.no);
     let mut given: BTreeMap<MessageId, usize> = BTreeMap::new();
-    for delivery in
-        model.deliveries_of(lifetime.no).iter().filter(|delivery| delivery.retained && delivery.begins())
-    {
+    for delivery in model.distinct_deliveries(lifetime).filter(|delivery| delivery.retained) {
         let (Some(tag), Ok(topic)) = (delivery.tag, TopicName::parse(delivery.publish.topic.clone())) else {
             continue;
         };

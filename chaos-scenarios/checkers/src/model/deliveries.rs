@@ -57,6 +57,16 @@ impl<'a> Model<'a> {
         &self.deliveries[lifetime.0]
     }
 
+    /// The deliveries to a session lifetime, without the repetitions that QoS 1 and 2 allow: retransmissions, and
+    /// [unlocked copies](Self::is_unlocked_copy).
+    pub(crate) fn distinct_deliveries<'m>(
+        &'m self,
+        lifetime: &'m SessionLifetime<'_>,
+    ) -> impl Iterator<Item = &'m Delivery<'a>> {
+        let deliveries = self.deliveries_of(lifetime.no).iter();
+        deliveries.filter(|delivery| delivery.begins() && !self.is_unlocked_copy(lifetime, delivery))
+    }
+
     /// Whether `delivery` repeats a QoS 1 message under a new packet identifier, because it was locked on another
     /// connection than that of its first copy.
     pub(crate) fn is_unlocked_copy(&self, lifetime: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {

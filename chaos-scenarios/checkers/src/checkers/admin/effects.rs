@@ -122,8 +122,8 @@ fn outlives_session(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 fn misdelivered(model: &Model<'_>, request: &AdminRequest<'_>) -> Option<Violation> {
     let message = request.message()?;
     let (tag, topic) = (message.tag?, TopicName::parse(message.topic.into()).ok()?);
-    model.sessions().find_map(|(lifetime, subs, deliveries)| {
-        let copies = || deliveries.iter().filter(|one| one.tag == Some(tag) && one.begins());
+    model.sessions().find_map(|(lifetime, subs, _)| {
+        let copies = || model.distinct_deliveries(lifetime).filter(|one| one.tag == Some(tag));
         let matching = || subs.iter().filter(|sub| sub.matches(&topic));
         let is_expected = |(answered, _)| {
             let plain = matching().filter(|sub| !sub.is_shared());

@@ -37,7 +37,8 @@ use sim::scenario::Architecture;
 ///   carried the will message.
 /// - A will message may arrive 2 s late. It may be later during a fault, with a threshold that limits
 ///   throughput, or if the subscriber connected late, was busy, or had a half-open or delayed connection.
-/// - One further copy for each matching shared subscription. Copies with RETAIN.
+/// - One further copy for each matching shared subscription. Copies with RETAIN. A will message that is
+///   delivered with QoS 1, and was locked after its first copy.
 pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     number: 29,
     name: "WillSent",
@@ -83,10 +84,10 @@ fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Publication<
 }
 
 fn twice(model: &Model<'_>, will: &Publication<'_>) -> Option<Violation> {
-    for (lifetime, subs, deliveries) in model.sessions() {
-        let copies: Vec<RecordIndex> = deliveries
-            .iter()
-            .filter(|delivery| delivery.tag == Some(will.tag) && delivery.begins() && !delivery.retained)
+    for (lifetime, subs, _) in model.sessions() {
+        let copies: Vec<RecordIndex> = model
+            .distinct_deliveries(lifetime)
+            .filter(|delivery| delivery.tag == Some(will.tag) && !delivery.retained)
             .map(|delivery| delivery.index)
             .collect();
         let groups = subs.iter().filter(|sub| sub.is_shared() && sub.matches(&will.topic)).count();
