@@ -79,8 +79,16 @@ impl RaftGroup {
     }
 
     /// Makes a leader a follower, if the other voters form a responsive majority without the `stalled` ones.
+    ///
+    /// Any response suffices until the leader has committed an entry of its term. It serves nobody until then, and
+    /// its slow links can keep it from learning how far the followers' logs reach.
     pub(crate) fn step_down_if_replaceable(&mut self, stalled: &[NodeId]) {
-        let can_vote = |voter| voter != self.node() && self.is_responsive(voter, stalled);
+        let raft = &self.raw.raft;
+        let is_active = |voter| raft.prs().get(raft_id(voter)).is_some_and(|progress| progress.recent_active);
+        let can_vote = |voter| {
+            let is_ready = self.is_caught_up(voter) || (is_active(voter) && !raft.commit_to_current_term());
+            voter != self.node() && is_ready && !stalled.contains(&voter)
+        };
         if self.is_leader() && self.members().is_majority(can_vote) {
             self.submit();
             let term = self.raw.raft.term;

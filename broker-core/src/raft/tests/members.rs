@@ -95,6 +95,18 @@ fn a_voter_is_not_removed_if_the_others_would_lack_a_quorum() {
 }
 
 #[test]
+fn a_new_leader_can_step_down_before_its_first_append_is_acknowledged() {
+    let mut subject = TestReplica::new(1);
+    let term = elect(&mut subject);
+    for (follower, still_leads) in [(2, true), (3, false)] {
+        let response = RaftMessage::HeartbeatResponse { term, commit: LogIndex(1) };
+        subject.receive(follower, &response).expect("the response is valid");
+        subject.group.step_down_if_replaceable(&[]);
+        assert_eq!(matches!(subject.group.role(), RaftRole::Leader { .. }), still_leads, "node {follower}");
+    }
+}
+
+#[test]
 fn a_group_settles_only_when_its_configuration_is_durable() {
     let mut subject = leader();
     let wanted = nodes([1, 2]);
