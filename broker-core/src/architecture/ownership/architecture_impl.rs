@@ -43,6 +43,7 @@ impl OwnershipNode {
             let cx = &mut NodeContext { turn: gateway.turn(), leaders, linked, out: &mut out };
             let mut needs_advance = self.replicas.advance(&mut self.log, self.peers.contacts(), cx);
             self.emit_recovered(gateway.turn());
+            needs_advance |= self.propose_configured_policies(&out, gateway.turn());
             let version = self.metadata.version();
             needs_advance |= self.advance_meta(gateway.turn(), &mut out);
             self.report_directory_since(version, gateway);

@@ -3,11 +3,12 @@
 mod transfer;
 
 use super::OwnershipNode;
+use super::peer::frame::{Frame, OutgoingFrame};
 use super::replica::ShardReplica;
 use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
 use crate::architecture::expiry_search::ExpiredMessageSweep;
 use crate::architecture::segment_files::{SegmentFiles, SegmentStore, SegmentUsage};
-use crate::base::backlog_policy::BacklogHeadroom;
+use crate::base::backlog_policy::{BacklogHeadroom, Overflow};
 use crate::base::ids::ShardId;
 use crate::gateway::LoopTurn;
 use crate::raft::RaftRole;
@@ -111,6 +112,14 @@ impl OwnershipNode {
             leader.pushes.schedule(woken);
         }
         true
+    }
+
+    /// Proposes a configured policy for full queues if `out` announces a leader, so that the policy precedes all
+    /// requests. A new shard would apply the default until the next sweep. Returns whether it proposed an entry.
+    pub(super) fn propose_configured_policies(&mut self, out: &[OutgoingFrame], turn: &LoopTurn) -> bool {
+        self.backlog.files.port.options.is_some_and(|options| options.policy.overflow != Overflow::default())
+            && out.iter().any(|outgoing| matches!(outgoing.frame, Frame::LeaderAnnouncement { .. }))
+            && self.propose_policies(turn)
     }
 
     /// Proposes each led shard's backlog policy, which suspends the queue limits while a majority of its
