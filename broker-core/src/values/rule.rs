@@ -13,9 +13,12 @@ pub const VALUE_RULES_MAX: usize = 256;
 const EXCLUSIONS_MAX: usize = 32;
 /// The length of a filter or a field.
 const NAME_BYTES_MAX: usize = 1_024;
-/// A value is clearly within a limit if it is farther from it than this share of the limit, and than `MARGIN_MIN`.
+/// The margin of a limit is at least this share of the limit.
 const MARGIN_SHARE: f64 = 0.05;
-const MARGIN_MIN: f64 = 1.0;
+/// A larger margin for limits near an arbitrary zero, such as that of temperatures.
+const MARGIN_NEAR_ZERO: f64 = 1.0;
+/// A margin is at most this share of a limit other than zero, and of the range between two limits.
+const MARGIN_SHARE_MAX: f64 = 0.25;
 
 /// Raises an alert for each matching topic whose value is out of range or unreadable. The filter and the field
 /// identify the rule. It has either limits or a state.
@@ -60,7 +63,7 @@ pub enum RuleError {
     ExcludesAll,
     #[error("give a limit with `above` or `below`, or else a state with `is`")]
     NoCondition,
-    #[error("a limit must be a finite number, such as -70 or 1.2kW")]
+    #[error("a limit must be a finite number, such as -70, 8°C or 1.2kW")]
     NotANumber,
     #[error("`below` must not exceed `above`, or every value would raise the alert")]
     EmptyRange,
@@ -178,6 +181,21 @@ impl ValueRule {
         })
     }
 
+    /// Why the rule may be mistaken, although `value` is in range.
+    pub fn doubt(&self, value: &SampleValue) -> Option<String> {
+        match (self.is.as_deref(), value) {
+            (Some(state), SampleValue::State(word)) if value::pair(state).is_none() => {
+                let [first, second] = value::pair(word)?;
+                Some(format!("usually reports {first} or {second}; check the spelling of {state}"))
+            }
+            (None, SampleValue::Number(number, _)) if *number == 0.0 && self.above == Some(0.0) => Some(
+                "is at the limit, where an alert ends only after 30 minutes; for a flag, use `--is 1`"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
+    }
+
     /// The description and the position of each limit, on an axis of numbers in `unit`, or of these `states`.
     pub fn limits_on_axis(&self, unit: &str, states: &[String]) -> Vec<(String, f64)> {
         if let Some(state) = &self.is {
@@ -206,12 +224,20 @@ impl ValueRule {
     fn judge_number(&self, number: f64) -> Verdict {
         let judge = |limit: f64, excess: f64| match excess {
             _ if excess > 0.0 => Verdict::Beyond(excess),
-            _ if -excess > (MARGIN_SHARE * limit.abs()).max(MARGIN_MIN) => Verdict::Clear,
+            _ if -excess > self.margin(limit) => Verdict::Clear,
             _ => Verdict::Near,
         };
         let above = self.above.map_or(Verdict::Clear, |limit| judge(limit, number - limit));
         let below = self.below.map_or(Verdict::Clear, |limit| judge(limit, limit - number));
         if above > below { above } else { below }
+    }
+
+    /// The distance beyond which a value is clearly within `limit`.
+    fn margin(&self, limit: f64) -> f64 {
+        let range = self.above.zip(self.below).map(|(above, below)| above - below);
+        let scales = range.into_iter().chain((limit != 0.0).then_some(limit.abs()));
+        let margin = (MARGIN_SHARE * limit.abs()).max(MARGIN_NEAR_ZERO);
+        scales.map(|scale| MARGIN_SHARE_MAX * scale).fold(margin, f64::min)
     }
 }
 

@@ -36,6 +36,13 @@ fn a_new_rule_shows_the_last_values_and_its_mistakes() {
     let plot: Value = serde_json::from_str(&plot).expect("a plot");
     assert_eq!(plot["limits"], json!([{ "value": -70.0, "label": "above -70" }]));
 
+    publish(&nodes, 1, "lab/1/door", "CLOSED");
+    publish(&nodes, 1, "lab/1/leak", "0");
+    shows("watch lab/1/door --is OPNE", &["check the spelling of OPNE"]);
+    shows("watch lab/+/leak --above 0 --except lab/old/leak", &["use `--is 1`"]);
+    shows("watch lab/+/leak --is 1", &["the rule no longer excludes lab/old/leak"]);
+    topics("unwatch lab/1/leak").assert_error(1, "--except");
+
     shows("unwatch lab/+/freezer --field c", &["removed the rule for lab/+/freezer: c above -70"]);
     topics("unwatch lab/+/freezer --field c").assert_error(1, "no value rule");
     shows("unwatch lab/+/freezer", &["celsius above -70", "removed the silence rule"]);

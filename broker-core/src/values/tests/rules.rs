@@ -36,6 +36,19 @@ fn a_limit_has_a_margin_and_is_itself_in_range() {
 }
 
 #[test]
+fn the_margin_leaves_room_for_clearly_good_values_in_any_unit() {
+    for (above, below, payloads) in [
+        ("1.5kW", Some("100W"), ["1600 W", "1400 W", "800 W"]),
+        ("0.001", None, ["0.5", "0.0009", "0.000001"]),
+        ("38", Some("36"), ["39", "37.6", "37"]),
+        ("2bar", None, ["2500 mbar", "1.6 bar", "1.2 bar"]),
+        ("0", None, ["0.1", "-0.9", "-1.1"]),
+    ] {
+        assert_eq!(verdicts(&limits("", Some(above), below).unwrap(), &payloads), "BNC", "{above}");
+    }
+}
+
+#[test]
 fn no_missing_or_unreadable_value_is_healthy() {
     let payloads = [
         "",
@@ -62,7 +75,7 @@ fn arrays_and_senml_give_their_worst_sample() {
 #[test]
 fn units_are_converted_or_else_unreadable() {
     let payloads = ["800 W", "1.2 kW", "0.5", "3 V", "20 °C"];
-    assert_eq!(verdicts(&limits("", Some("1kW"), None).unwrap(), &payloads), "NBNUU");
+    assert_eq!(verdicts(&limits("", Some("1kW"), None).unwrap(), &payloads), "NBCUU");
     assert_eq!(verdicts(&limits("", Some("1000"), None).unwrap(), &payloads), "CUCCC");
     let both = limits("", Some("1.2 kW"), Some("100W")).unwrap();
     assert_eq!(both.describe_limit(), "below 0.1 or above 1.2 kW");

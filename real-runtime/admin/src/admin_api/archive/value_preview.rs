@@ -22,6 +22,7 @@ pub(super) fn preview(
 ) -> Result<ValuePreview, FileError> {
     let (mut preview, mut fields, mut has_field, mut problem) =
         (ValuePreview::default(), BTreeSet::new(), false, None);
+    let mut doubt = None;
     // The thread runs outside the runtime's clock.
     let began = Instant::now();
     let total = view.last_rows(&|topic| rule.matches(topic) && is_visible(topic), &mut |row| {
@@ -39,6 +40,9 @@ pub(super) fn preview(
             problem =
                 rule.rule.explain(&value).map(|why| format!("{} is unreadable, because {why}", row.topic));
         }
+        if doubt.is_none() && state == ValueState::InRange {
+            doubt = rule.rule.doubt(&value).map(|why| format!("{} {why}", row.topic));
+        }
         preview.checked += 1;
         preview.out_of_range += u64::from(state == ValueState::OutOfRange);
         preview.unreadable += u64::from(state == ValueState::Unreadable);
@@ -53,7 +57,7 @@ pub(super) fn preview(
     preview.warnings.extend(match preview.checked {
         0 => Some("no archived topic matches yet; check the filter".to_owned()),
         _ if !has_field => Some(describe_fields(&rule.rule.field, &fields)),
-        _ => problem,
+        _ => problem.or(doubt.filter(|_| preview.out_of_range == 0)),
     });
     Ok(preview)
 }

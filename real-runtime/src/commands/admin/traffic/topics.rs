@@ -1,13 +1,13 @@
 //! `quorate topics`: browses the topic tree, and manages the rules for alerts and the upgrades of QoS 0.
 
-use super::watch::{WatchOptions, unwatch, watch, watched};
+use super::watch::{WatchOptions, forget, unwatch, watch, watched};
 use crate::commands::admin::access::shared::print_change;
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::listing::{ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::render::{print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::devices::{ForgetResult, SilenceQuery, TopicNode};
+use quorate_common::admin_types::v1::devices::TopicNode;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::duration;
 use quorate_common::error::Failure;
@@ -63,7 +63,6 @@ enum TopicsCommand {
 
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(TopicsOptions { admin, action }: &TopicsOptions) -> Result<(), Failure> {
-    let with_filter = |path, filter: &str| with_query(path, &SilenceQuery { filter: filter.to_owned() });
     match action {
         TopicsCommand::List { parent, search, limit } => {
             list(admin, &with_query("/topics", &[("parent", parent), ("search", search)]), *limit)
@@ -71,12 +70,7 @@ pub(in crate::commands) fn execute(TopicsOptions { admin, action }: &TopicsOptio
         TopicsCommand::Watched => watched(admin),
         TopicsCommand::Watch(options) => watch(admin, options),
         TopicsCommand::Unwatch { filter, field } => unwatch(admin, filter, field.as_deref()),
-        TopicsCommand::Forget { filter } => {
-            let result: ForgetResult = admin.connect()?.delete(&with_filter("/silence/topics", filter))?;
-            print_result(admin.format, &result, |result| {
-                format!("forgot {}", counted(result.forgotten, "topic"))
-            })
-        }
+        TopicsCommand::Forget { filter } => forget(admin, filter),
         TopicsCommand::UpgradeQos0 { filter, remove } => upgrade_qos0(admin, filter.clone(), *remove),
     }
 }

@@ -1,4 +1,4 @@
-//! `quorate topics watch`, `watched` and `unwatch`: manage the rules for silence and for values.
+//! `quorate topics watch`, `watched`, `unwatch` and `forget`: manage the rules for silence and for values.
 
 use crate::commands::admin::access::shared::{notes, print_change};
 use crate::commands::admin::api::{AdminOptions, ApiClient, with_query};
@@ -8,18 +8,23 @@ use clap::{ArgGroup, Args};
 use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
-use quorate_common::admin_types::v1::devices::{NewSilenceRule, SilenceQuery, SilenceRuleStatus};
+use quorate_common::admin_types::v1::devices::{
+    ForgetResult, NewSilenceRule, SilenceQuery, SilenceRuleStatus,
+};
 use quorate_common::admin_types::v1::values::{
     ValuePreview, ValueRule, ValueRuleQuery, ValueRuleStatus, ValueState,
 };
 use quorate_common::duration;
 use quorate_common::error::Failure;
-use quorate_common::escape::plain;
+use quorate_common::escape::{plain, shell_word};
+use quorate_common::filter_sets;
 use quorate_common::output::write_stderr;
 use serde::Serialize;
 
 const SILENCE_RULES: &str = "/silence/rules";
 const VALUE_RULES: &str = "/value-rules";
+const NO_RULE: &str = "no rule has this filter; see `quorate topics watched`. To exclude a topic from a rule, \
+                       repeat `quorate topics watch` with `--except`";
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("value").args(["above", "below", "is"]).multiple(true)))]
@@ -162,7 +167,8 @@ pub(super) fn unwatch(admin: &AdminOptions, filter: &str, field: Option<&str>) -
     selected.retain(|it| it.rule.filter == filter && field.is_none_or(|field| it.rule.field == field));
     let silence_path = with_query(SILENCE_RULES, &SilenceQuery { filter: filter.to_owned() });
     if selected.is_empty() && field.is_none() {
-        return print_change(admin.format, &api.delete(&silence_path)?, "removed the silence rule");
+        let changed = api.delete_if_found(&silence_path)?.ok_or_else(|| Failure::run(NO_RULE))?;
+        return print_change(admin.format, &changed, "removed the silence rule");
     }
     let query = ValueRuleQuery { filter: filter.to_owned(), field: field.map(str::to_owned) };
     let changed: SettingsChanged = api.delete(&with_query(VALUE_RULES, &query))?;
@@ -175,6 +181,27 @@ pub(super) fn unwatch(admin: &AdminOptions, filter: &str, field: Option<&str>) -
     print_result(admin.format, &changed, |changed| {
         String::from_iter(lines.iter().map(|line| format!("{}\n", plain(line)))) + &notes(&changed.warnings)
     })
+}
+
+/// Makes the silence rules forget the topics of `filter`, and names the value alerts that remain for them.
+pub(super) fn forget(admin: &AdminOptions, filter: &str) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let mut remaining = Vec::new();
+    for ValueRuleStatus { rule, out_of_range, unreadable, .. } in value_rules(&mut api)? {
+        if out_of_range.iter().chain(&unreadable).any(|topic| filter_sets::covers(filter, topic)) {
+            remaining.push(format!(
+                "the value rule for {} still alerts; repeat its `quorate topics watch` with `--except {}`",
+                describe_value_rule(&rule),
+                shell_word(filter)
+            ));
+        }
+    }
+    let path = with_query("/silence/topics", &SilenceQuery { filter: filter.to_owned() });
+    let result = api.delete::<ForgetResult>(&path);
+    if !remaining.is_empty() {
+        write_stderr(&format!("{}\n", notes(&remaining)));
+    }
+    print_result(admin.format, &result?, |result| format!("forgot {}", counted(result.forgotten, "topic")))
 }
 
 /// A node that has not been upgraded yet lacks the route.

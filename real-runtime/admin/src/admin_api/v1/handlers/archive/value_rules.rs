@@ -16,6 +16,7 @@ use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::values::{ValuePreview, ValueRule, ValueRuleQuery, ValueRuleStatus};
 use quorate_common::escape::shell_word;
+use quorate_common::filter_sets;
 use quorate_node::observability::alert_source::AlertMetricsSource as _;
 use serde_json::json;
 use std::rc::Rc;
@@ -69,6 +70,9 @@ pub(in crate::admin_api::v1) async fn set(
                 let limit = old.describe_limit();
                 let note = format!("this replaces the rule with the same filter and field ({limit})");
                 changed.warnings.push(note);
+                let is_kept = |old: &&String| new.rule.except.iter().any(|new| filter_sets::covers(new, old));
+                let removed = old.except.iter().filter(|old| !is_kept(old));
+                changed.warnings.extend(removed.map(|old| format!("the rule no longer excludes {old}")));
             }
             None if rules.len() < VALUE_RULES_MAX => {}
             None => {
