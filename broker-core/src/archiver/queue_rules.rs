@@ -44,8 +44,10 @@ pub(super) fn on_subscribed(file: &mut OpenFile, session: SessionId, filters: &[
             // Other copies may have subscribed earlier. All have this gap, so it stays open until all are compared.
             file.add_gap(filter.added_ms, now_ms, GapReason::Starting);
         }
-        // Whatever the clock says, this subscription follows a start that was known before it.
-        let at_ms = filter.since_ms.map_or(now_ms, |since_ms| now_ms.max(since_ms + 1));
+        // Whatever the clock says, this subscription follows a start that was known before its confirmation.
+        let is_same = |it: &&ArchiveFilter| it.filter == filter.filter && it.added_ms == filter.added_ms;
+        let since_ms = filter.since_ms.or_else(|| file.policy.filters.iter().find(is_same)?.since_ms);
+        let at_ms = since_ms.map_or(now_ms, |since_ms| now_ms.max(since_ms + 1));
         subscriptions.0.insert(filter.filter.clone(), (filter.added_ms, subscribed_ms.unwrap_or(at_ms)));
     }
     file.state.queue.subscriptions = subscriptions;

@@ -179,6 +179,22 @@ fn a_filter_that_starts_and_is_removed_between_two_checks_leaves_no_gap() {
     assert!(!file.state.gaps.iter().any(ArchiveGap::is_reported), "{:?}", file.state.gaps);
 }
 
+#[test]
+fn a_filter_that_a_fast_clock_starts_during_the_subscription_leaves_a_gap() {
+    let (mut file, mut policy) = (new_file(), policy());
+    policy.filters.push(ArchiveFilter { filter: "hall/#".to_owned(), ..ArchiveFilter::default() });
+    let requested = policy.filters.clone();
+    (policy.filters[1].since_ms, policy.filter_starts) = (Some(START_MS + 3_600_000), 1);
+    file.set_policy(&Rc::new(policy));
+    on_subscribed(&mut file, SessionId(1), &requested, START_MS + 10);
+    check_filter_starts(&mut file, START_MS + 10);
+    assert!(
+        file.state.gaps.iter().any(|gap| gap.reason == GapReason::NotSubscribed),
+        "{:?}",
+        file.state.gaps
+    );
+}
+
 /// A member with one gap, whose clock is 2.5 s ahead.
 fn fast_member(from_ms: i64, to_ms: i64, is_final: bool) -> MemberGaps {
     let gap = ArchiveGap::open(START_MS + from_ms, START_MS + to_ms, GapReason::QueueFull);
