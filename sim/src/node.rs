@@ -17,6 +17,7 @@ mod protection;
 mod segment_audit;
 mod segment_io;
 mod trace;
+mod wal_maintenance;
 
 pub(crate) use commands::QueuedCommand;
 pub(crate) use context::NodeContext;

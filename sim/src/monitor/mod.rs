@@ -46,7 +46,7 @@ use broker_core::ids::{Lsn, NodeId, Term};
 use broker_core::internal::inspect::{ReplicaView, StateView};
 
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{Recovered, Snapshot, WalError, WalRecord};
+use broker_core::wal::{Recovered, ScrubState, Snapshot, Wal, WalError, WalRecord};
 use broker_core::{Broker, Input, Output, Setup};
 use cluster::ClusterMonitor;
 use crash_points::CrashPoints;
@@ -260,6 +260,25 @@ impl StateMonitor {
             }
             journal.try_recovery(spec.node, spec.segment_bytes, disk)?;
             if replaces { journal.try_fallback(spec.node, spec.segment_bytes, disk) } else { Ok(()) }
+        });
+    }
+
+    /// Runs a step of the scrub, which must find no damage on a disk that no fault has damaged.
+    pub(crate) fn check_scrub(
+        &mut self,
+        context: &mut SimContext,
+        node: NodeId,
+        wal: &mut Wal<MonitoredDisk>,
+        scrub: &mut ScrubState,
+    ) {
+        self.check(context, |monitor| {
+            wal.scrub(scrub, &mut |_| {});
+            let finding = scrub.damaged().first_key_value().filter(|_| !monitor.damaged.contains(&node));
+            let Some((file, damage)) = finding else { return Ok(()) };
+            let message = format!(
+                "the scrub of node {node} reports damage, although no fault damaged the disk; {file}: {damage}"
+            );
+            Err(StateViolation::new(StateInvariant::RecoveryComplete, message))
         });
     }
 

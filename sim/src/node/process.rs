@@ -12,6 +12,7 @@ use super::protection::InjectedLimits;
 use super::segment_audit::SegmentAudit;
 use super::segment_io::SegmentIo;
 use super::trace::{trace_archive_output, trace_event, trace_input};
+use super::wal_maintenance::WalMaintenance;
 use crate::broker_factory::BrokerFactory;
 use crate::context::NodeEvent;
 use crate::history::EventKind;
@@ -52,6 +53,7 @@ pub(crate) struct Process {
     next_turn_at: Instant,
     broker: Box<dyn Broker>,
     wal: Wal<MonitoredDisk>,
+    maintenance: WalMaintenance,
     /// The writes that wait for the end of a sync, or for disk space.
     backlog: PendingWrites,
     /// The disk space that was last reported to the core.
@@ -146,6 +148,7 @@ impl Process {
             node.bind_client_ids(cx.scenario.client_ids(spec.node));
         }
         let mut wal = found.repair().map_err(recovery_error)?;
+        wal.enable_sliced_preallocation();
         if let Some(port) = broker.segment_port() {
             port.connect(
                 cx.scenario.backlog_options(spec),
@@ -175,6 +178,7 @@ impl Process {
             next_turn_at: Instant::ZERO,
             broker,
             wal,
+            maintenance: WalMaintenance::default(),
             backlog: PendingWrites::default(),
             disk_space: DiskSpace::AMPLE,
             space_check_scheduled: false,
@@ -445,6 +449,9 @@ impl Process {
         }
         self.record_directory(cx);
         guarded(|| self.health.sample(&*self.broker, cx.context))?;
+        if !self.commit.is_syncing() {
+            guarded(|| self.maintenance.step(cx, &mut self.wal))?.map_err(wal_error)?;
+        }
         self.report_disk_space(now, cx)?;
         self.schedule_sync(cx);
         guarded(|| self.schedule_wake(cx))

@@ -109,7 +109,7 @@ pub(super) const DURABLE_COMMIT: Checker = Checker {
 pub(super) const RECOVERY_COMPLETE: Checker = Checker {
     number: FIRST + 7,
     name: "RecoveryComplete",
-    statement: "recovery returns every synced record and stored snapshot and nothing that was not written, and the node continues from them",
+    statement: "recovery returns every synced record and stored snapshot and nothing that was not written, the node continues from them, and its scrub finds no damage in an intact log",
     clause: "ours",
     check: |model| finding(model, StateInvariant::RecoveryComplete),
 };
