@@ -43,12 +43,13 @@ pub(super) fn start(config: Config) -> Testbed {
     let nodes: Vec<u32> = config.shape.nodes().collect();
     let mut testbed = Testbed::stopped(config);
     testbed.transcript = Some(Vec::new());
-    start_nodes(&mut testbed, &nodes, Instant::ZERO);
+    let level = testbed.config.max_level;
+    start_nodes(&mut testbed, &nodes, Instant::ZERO, level);
     testbed
 }
 
-/// Shuts `nodes` down, starts them from their disks, and waits until all nodes serve.
-pub(super) fn restart(testbed: &mut Testbed, nodes: &[u32]) {
+/// Shuts `nodes` down, starts them from their disks, and waits until all nodes serve at `level` or above.
+pub(super) fn restart(testbed: &mut Testbed, nodes: &[u32], level: FeatureLevel) {
     let began = testbed.now;
     nodes.iter().for_each(|node| testbed.input(*node, Input::Shutdown));
     testbed.settle();
@@ -58,7 +59,7 @@ pub(super) fn restart(testbed: &mut Testbed, nodes: &[u32]) {
     }
     nodes.iter().for_each(|node| testbed.kill(*node));
     testbed.advance(DOWNTIME);
-    start_nodes(testbed, nodes, began);
+    start_nodes(testbed, nodes, began, level);
 }
 
 /// Runs the nodes until they are idle, and returns the clients' observations since the last call.
@@ -75,7 +76,7 @@ pub(super) fn observe(testbed: &mut Testbed) -> Vec<ConnectionEvent> {
     observations.collect()
 }
 
-fn start_nodes(testbed: &mut Testbed, nodes: &[u32], began: Instant) {
+fn start_nodes(testbed: &mut Testbed, nodes: &[u32], began: Instant, level: FeatureLevel) {
     for node in nodes {
         let seed = testbed.rng.next_u64();
         testbed.try_start(*node, seed).unwrap_or_else(|error| panic!("a node refuses its data: {error}"));
@@ -87,8 +88,8 @@ fn start_nodes(testbed: &mut Testbed, nodes: &[u32], began: Instant) {
     }
     // Two heartbeat intervals, in which the nodes exchange their status and feature levels.
     testbed.advance(POLL * 4);
-    while !is_at_newest_level(testbed) {
-        assert!(testbed.now + POLL < began + RESTART_MAX, "a shard stays below the newest feature level");
+    while !has_reached(testbed, level) {
+        assert!(testbed.now + POLL < began + RESTART_MAX, "a shard stays below feature level {level}");
         testbed.advance(POLL);
     }
 }
@@ -98,13 +99,13 @@ fn knows_all_leaders(testbed: &Testbed) -> bool {
     views.all(|view| view.is_some_and(|view| view.shards().iter().all(|shard| shard.leader.is_some())))
 }
 
-/// Whether every shard has committed the newest feature level, which the reference model describes.
-fn is_at_newest_level(testbed: &Testbed) -> bool {
+/// Whether every shard has committed `level`, or a higher one.
+pub(super) fn has_reached(testbed: &Testbed, level: FeatureLevel) -> bool {
     let mut is_raised = BTreeMap::new();
     for internals in testbed.nodes().map(|(_, node)| node.internals()) {
         internals.visit_replicas(&mut |replica| {
             if let StateView::Shard(state) = replica.state {
-                *is_raised.entry(replica.group).or_insert(false) |= state.level() == FeatureLevel::NEWEST;
+                *is_raised.entry(replica.group).or_insert(false) |= state.level() >= level;
             }
         });
     }

@@ -2,6 +2,7 @@
 //! also proportional to `size`. So the work of each phase should grow linearly with `size`.
 
 use crate::check::fault_free::testbed::{self, ConnectionEvent};
+use broker_core::FeatureLevel;
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Unsubscribe, Version,
@@ -146,7 +147,7 @@ impl CostWorkload {
         self.each("connection loss, durable", 0, size, |this, index| this.testbed.close(durable[index]));
         self.phase("delayed wills", size, |this| this.wait(WILL_DELAY_S + 1));
         self.phase("session and retained expiry", 0, |this| this.wait(SESSION_EXPIRY_S - WILL_DELAY_S));
-        self.phase("restart", 0, |this| testbed::restart(&mut this.testbed, &[1]));
+        self.phase("restart", 0, |this| testbed::restart(&mut this.testbed, &[1], FeatureLevel::NEWEST));
     }
 
     /// No member leaves the group: that takes time linear in its size, which is a documented limitation.

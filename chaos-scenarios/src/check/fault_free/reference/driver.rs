@@ -16,12 +16,12 @@ use super::script::{LOW_SUBSCRIPTIONS_MAX, PayloadPadding, Request, Script, Scri
 use super::sessions::{ArchitectureDifferences, ModelSessions, shared_filter};
 use super::transitions::{Operator, Transition, WINDOW};
 use crate::check::fault_free::testbed::{self, ConnectionEvent, RESTART_MAX};
-use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, PublishProperties, QoS, SubscribeFilter, Version,
 };
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
+use broker_core::{FeatureLevel, RoutingPolicy};
 use bytestring::ByteString;
 use quorate_testbed::{Config, DiskContents, NodeScheduling, Testbed};
 use sim::scenario::Architecture;
@@ -51,6 +51,8 @@ pub(super) struct ScriptDriver<'a> {
     /// Exists from the first transition on.
     operator: Option<Operator>,
     quota: Option<QuotaKind>,
+    /// The feature level with which the cluster has begun.
+    first_level: FeatureLevel,
     testbed: Testbed,
     states: Vec<ReferenceModel>,
     clients: BTreeMap<ConnId, ScriptedClient>,
@@ -84,13 +86,19 @@ impl<'a> ScriptDriver<'a> {
             config.storage = DiskContents::Files;
             config.backlog.is_unlimited = false;
         }
-        let testbed = testbed::start(Config {
+        let mut testbed = testbed::start(Config {
+            max_level: deployment.first_level,
             schedule: NodeScheduling::Shuffled,
             seed,
             limits: limits.clone(),
             snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
             ..config
         });
+        testbed.config.max_level = FeatureLevel::NEWEST;
+        if deployment.first_level < FeatureLevel::NEWEST {
+            let upgraded = Vec::from_iter(1..deployment.nodes as u32);
+            testbed::restart(&mut testbed, &upgraded, deployment.first_level);
+        }
         let differences = ArchitectureDifferences {
             separate_nodes: policy(architecture).is_some(),
             local_groups: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
@@ -107,6 +115,7 @@ impl<'a> ScriptDriver<'a> {
             nodes: testbed.running().len() - usize::from(deployment.has_spare),
             operator: None,
             quota,
+            first_level: deployment.first_level,
             testbed,
             states,
             clients,
@@ -398,7 +407,7 @@ impl<'a> ScriptDriver<'a> {
         let names: Vec<String> = nodes.iter().map(u32::to_string).collect();
         let line = format!("{} restart of node {}", seconds(self.testbed.now), names.join(", "));
         self.transcript.iter_mut().for_each(|lines| lines.push(line.clone()));
-        testbed::restart(&mut self.testbed, &nodes);
+        testbed::restart(&mut self.testbed, &nodes, self.first_level);
         self.wait(0, 0)
     }
 

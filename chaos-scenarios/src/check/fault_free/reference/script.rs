@@ -6,12 +6,12 @@
 use super::quota::{QuotaKind, quota};
 use super::sessions::shared_filter;
 use super::transitions::{Transition, transition};
-use broker_core::TopicName;
 use broker_core::codec::packet::{
     Connect, ConnectProperties, PayloadFormat, Publish, PublishExtras, PublishProperties, QoS,
     RetainHandling, SubscribeFilter, SubscriptionOptions, Version, Will, WillProperties,
 };
 use broker_core::limits::Limits;
+use broker_core::{FeatureLevel, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
 use proptest::bool::weighted;
@@ -91,6 +91,8 @@ pub(super) struct NodeSettings {
     pub(super) quota: Option<QuotaKind>,
     /// Whether the last node has no clients, so that transitions can stop it.
     pub(super) has_spare: bool,
+    /// The feature level of the last node until it restarts. The other nodes are upgraded before the script begins.
+    pub(super) first_level: FeatureLevel,
 }
 
 /// `client` is an index into the open connections, modulo their number.
@@ -189,6 +191,10 @@ pub(super) fn script(has_quota: bool, has_transitions: bool) -> impl Strategy<Va
         move |(mut deployment, quota, (first, rest), transitions)| {
             let mut operations = [first, rest].concat();
             deployment.has_spare = has_transitions;
+            // The model has the quotas of the newest feature level only.
+            if has_transitions && !has_quota && transitions.len() % 2 == 1 {
+                deployment.first_level = FeatureLevel::OLDEST_SERVED;
+            }
             for (place, transitions) in transitions {
                 operations
                     .insert(place.index(operations.len() + 1), ScriptOperation::Transitions(transitions));
@@ -303,6 +309,7 @@ fn deployment() -> impl Strategy<Value = NodeSettings> {
             limits,
             quota: None,
             has_spare: false,
+            first_level: FeatureLevel::NEWEST,
         },
     )
 }

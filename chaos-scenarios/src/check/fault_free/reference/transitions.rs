@@ -26,7 +26,7 @@ pub(super) enum TransitionKind {
     Join,
     /// Drains the spare node, or returns it to service.
     Drain,
-    /// Stops the spare node, or starts it again.
+    /// Stops the spare node, or starts it again with the newest version, which may complete a rolling upgrade.
     Restart,
     SetReplicas(u8),
     ChangeSettings,
@@ -149,4 +149,40 @@ fn submit(testbed: &mut Testbed, command: AdminCommand) {
     let now = testbed.now;
     testbed.node_mut(1).submit(now, command);
     testbed.input(1, Input::Wake);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, NodeId, Operator, Testbed, Transition, TransitionKind};
+    use crate::check::fault_free::testbed;
+    use broker_core::FeatureLevel;
+    use quorate_testbed::{Config, NodeScheduling};
+    use sim::scenario::Architecture;
+
+    #[test]
+    fn interrupted_transitions_take_effect() {
+        let config = testbed::config(Architecture::Ownership { shards: 1, replicas: 3 }, 3, 1);
+        let (max_level, schedule) = (FeatureLevel::OLDEST_SERVED, NodeScheduling::Shuffled);
+        let (mut bed, mut operator) =
+            (testbed::start(Config { max_level, schedule, ..config }), Operator::new(3));
+        bed.config.max_level = FeatureLevel::NEWEST;
+        testbed::restart(&mut bed, &[1, 2], max_level);
+        let mut complete = |bed: &mut Testbed, kind| {
+            operator.begin(bed, Transition { kind, markers: 3 });
+            bed.advance(Duration::from_secs(5));
+            operator.reap(bed);
+        };
+
+        complete(&mut bed, TransitionKind::Restart);
+        assert_eq!((bed.running(), testbed::has_reached(&bed, FeatureLevel::NEWEST)), (vec![1, 2], false));
+        complete(&mut bed, TransitionKind::Restart);
+        assert!(testbed::has_reached(&bed, FeatureLevel::NEWEST));
+        complete(&mut bed, TransitionKind::Join);
+        assert!(bed.metadata(1).members().contains_key(&NodeId(4)));
+        for kind in [TransitionKind::SetReplicas(4), TransitionKind::Drain, TransitionKind::ChangeSettings] {
+            let version = bed.metadata(1).version();
+            complete(&mut bed, kind);
+            assert!(bed.metadata(1).version() > version, "{kind:?}");
+        }
+    }
 }
