@@ -4,7 +4,7 @@ use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::bridges::BridgeHistory;
 use crate::model::{
-    Delivery, DeliveryKind, Model, Publication, SessionLifetime, SessionStart, SubscribedFilter,
+    Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
 };
 use broker_core::event::DropReason;
 use sim::history::{ClientIndex, QoS};
@@ -31,8 +31,8 @@ use std::collections::BTreeMap;
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
-/// - A locked message, if the later one may have been in flight when a connection was lost. Such a message keeps its
-///   position, ahead of the locked ones.
+/// - A locked message, if the later one may have been in flight when a connection was lost after the lock.
+///   Such a message keeps its position, ahead of the locked ones.
 /// - Below feature level 7, a resent message that a full queue may have refused.
 /// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
 pub(super) const PUBLISH_ORDER: Checker = Checker {
@@ -106,7 +106,7 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "the bridge restored a retained QoS 0 message",
                         bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.index)))
                             => "the bridge or the other site may have rejected the message",
-                        model.was_withheld(lifetime, message.tag, 0..other.index) && may_count_as_sent(model, lifetime, other)
+                        may_precede_locked(model, lifetime, other, message)
                             => "a possibly sent message precedes the locked ones",
                         bridges.is_some_and(|it| {
                             it.was_refused(it.site(message.tag.publisher), message.first().index..other.index)
@@ -183,11 +183,25 @@ struct OrderingKey<'a> {
     only_retained: bool,
 }
 
-/// Whether the broker may have counted `delivery` as sent when an earlier connection ended: it has DUP, or it was
-/// locked as well, in a run with faults.
-fn may_count_as_sent(model: &Model<'_>, lifetime: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
-    let was_locked = |tag| model.was_withheld(lifetime, tag, 0..delivery.index);
-    delivery.publish.dup || (!model.scenario.faults.is_empty() && delivery.tag.is_some_and(was_locked))
+/// Whether `delivery` may precede the locked message `earlier`, because the broker counted it as sent when a
+/// connection ended after that lock. It then has DUP, or the next connection has locked it, in a run with faults.
+fn may_precede_locked(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    delivery: &Delivery<'_>,
+    earlier: &Publication<'_>,
+) -> bool {
+    let was_locked_since = |from| {
+        !model.scenario.faults.is_empty()
+            && delivery.tag.is_some_and(|tag| model.was_withheld(lifetime, tag, from..delivery.index))
+    };
+    model.conns_of(lifetime.client_id).any(|next| {
+        // The earlier connection keeps locking messages until this one has taken over.
+        let resumed = next.accepted().unwrap_or(RecordIndex::MAX).min(delivery.index);
+        next.opened < delivery.index
+            && model.was_withheld(lifetime, earlier.tag, 0..resumed)
+            && (delivery.publish.dup || was_locked_since(next.opened))
+    })
 }
 
 /// Whether the session had subscribed when a bridge last forwarded `message` before `overtaking`. A bridge

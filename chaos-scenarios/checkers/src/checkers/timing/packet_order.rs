@@ -65,6 +65,12 @@ fn misordered(
         let subs = model.subs_of(lifetime.no).iter();
         let subs: Vec<_> =
             subs.filter(|it| it.requested < delivery.index && it.matches(&message.topic)).collect();
+        // A message that is published after the SUBACK has no response to precede or to follow.
+        let published = message.first().index;
+        let is_granted = |sub: &&SubscribedFilter<'_>| sub.answered.is_some_and(|(index, _)| index < published);
+        if !delivery.retained && conn.opened < published && subs.iter().any(is_granted) {
+            return None;
+        }
         let is_new = lifetime.began == SessionStart::Anew && subs.iter().all(|sub| sub.conn == conn.id);
         let from = subs.first().filter(|_| is_new).map_or(conn.opened_at, |sub| model.at(sub.requested));
         let (since, until) = (before(from, AFTERMATH), model.at(delivery.index));
