@@ -380,26 +380,34 @@ impl ImpairmentCollector<'_, '_> {
     fn read_snapshots(&mut self) {
         let mut nodes = self.model.scenario.topology.nodes.iter();
         let has_small_pieces = nodes.any(|spec| spec.groups.piece_bytes_max < SMALL_PIECE_BYTES);
-        let is_hindered = has_small_pieces
-            || self.model.faults.windows.iter().any(|window| {
-                matches!(
-                    window.kind,
-                    FaultKind::Buggify {
-                        point: BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::SlowSnapshotEncoding,
-                        ..
-                    }
-                )
-            });
+        let windows = &self.model.faults.windows;
+        let is_hindered = |from, until| {
+            has_small_pieces
+                || windows.iter().filter(|window| window.overlaps(from, until)).any(|window| {
+                    matches!(
+                        window.kind,
+                        FaultKind::Buggify {
+                            point: BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::SlowSnapshotEncoding,
+                            ..
+                        }
+                    )
+                })
+        };
         for (at, node, event) in self.model.history.events() {
             let Event::StateTaken { from: leader, .. } = event else { continue };
             let earlier =
                 self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
-            let limit = if is_hindered { Instant::ZERO } else { super::before(at, SNAPSHOT_TRANSFER) };
+            let limit = if is_hindered(Instant::ZERO, at) {
+                Instant::ZERO
+            } else {
+                super::before(at, SNAPSHOT_TRANSFER)
+            };
             let mut earlier = Vec::from_iter(earlier.map(|one| (one.until, one.from)));
             earlier.sort_unstable();
             // Go back until a gap between two impairments was long enough for a whole transfer.
             let (mut from, mut restarted_at) = earlier.pop().unwrap_or((limit, limit));
-            while let Some((end, begin)) = earlier.pop_if(|(end, _)| *end + SNAPSHOT_TRANSFER > restarted_at)
+            while let Some((end, begin)) = earlier
+                .pop_if(|(end, _)| *end + SNAPSHOT_TRANSFER > restarted_at || is_hindered(*end, restarted_at))
             {
                 (from, restarted_at) = (end, restarted_at.min(begin));
             }
