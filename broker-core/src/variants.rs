@@ -91,8 +91,7 @@ variants! {
     }
     WillOp { Closed, GatewaysAlive, }
     ConnectionOp {
-        Skip = "the simulated operator skips no message",
-        Connected, Closed, Stuck,
+        Connected, Closed, Stuck, Skip,
     }
     MetaOp { Change(change), Move, Settled, Gone, Lead, Raise, Settings, }
     MemberChange { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
@@ -125,11 +124,10 @@ variants! {
 
     // Counted when the command is submitted.
     AdminCommand {
-        StoreDeadLetter = "the simulated operator skips no message",
-        SkipMessage = "the simulated operator skips no message",
+        StoreDeadLetter = "the simulated operator discards the messages that it skips",
         DeleteOwnedSession = "the simulator removes no users",
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
-        DiscardDeadLetter,
+        DiscardDeadLetter, SkipMessage,
     }
     BackupRequest { Describe, Barrier, Export, Restore, }
 }

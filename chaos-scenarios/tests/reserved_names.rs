@@ -25,7 +25,7 @@ const UNSIMULATED: [(&str, &str); 6] = [
     ("$SYS/recording/gap", "only the archive subscribes to it, so its checkers judge the effect"),
     ("$queue", "the reference model generates and judges it"),
     ("$share/$queue", "the reference model generates and judges it"),
-    ("$session", "the simulated operator skips no message"),
+    ("$session", "the simulated operator discards the messages that it skips"),
 ];
 
 /// The names with which a string of the core begins, outside its tests.

@@ -30,6 +30,8 @@ pub enum AdminEvent {
     },
     /// A node has listed `conn` as a candidate for balancing.
     Movable { conn: ConnId },
+    /// The command of `fault`, which is submitted next, removes `message` from the queue of `client_id`.
+    Skipping { fault: FaultId, client_id: ByteString, message: MessageId },
 }
 
 impl MessageId {
@@ -54,6 +56,9 @@ impl fmt::Display for AdminEvent {
                 write!(f, "the operator closes connection {conn} with 0x{reason:02X}")
             }
             AdminEvent::Movable { conn } => write!(f, "connection {conn} is a candidate for balancing"),
+            AdminEvent::Skipping { client_id, message, .. } => {
+                write!(f, "the operator finds '{client_id}' stuck on {message}")
+            }
             AdminEvent::Listed { node, conns, sessions, retained, .. } => write!(
                 f,
                 "node {node} lists {} connections, {} sessions and {} retained messages",

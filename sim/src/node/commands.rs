@@ -56,6 +56,13 @@ impl QueuedCommand {
                 events.push(AdminEvent::Closed { conn, reason });
                 return None;
             }
+            OperatorCommand::Skip(_) => {
+                let mut candidates = browser.stuck_messages();
+                let stuck = candidates.find(|stuck| client_id == stuck.client && stuck.is_blocking())?;
+                let message = MessageId::parse(&stuck.message?.payload)?;
+                events.push(AdminEvent::Skipping { fault, client_id, message });
+                AdminCommand::SkipMessage(stuck.id)
+            }
             OperatorCommand::List => {
                 events.push(list(&browser, node));
                 return None;

@@ -36,6 +36,8 @@ pub enum OperatorCommand {
     SetAddress,
     /// Redirects the node's oldest connection that a reconnect cannot harm, if it has one.
     Balance,
+    /// Discards the message at which the client's connections have ended, if the node leads that message's shard.
+    Skip(ClientIndex),
 }
 
 impl OperatorCommand {
@@ -46,7 +48,8 @@ impl OperatorCommand {
             | OperatorCommand::DeleteSessionsOf(client)
             | OperatorCommand::Kick(client)
             | OperatorCommand::Ban(client)
-            | OperatorCommand::Redirect(client) => Some(*client),
+            | OperatorCommand::Redirect(client)
+            | OperatorCommand::Skip(client) => Some(*client),
             _ => None,
         }
     }
@@ -58,7 +61,8 @@ impl OperatorCommand {
             | OperatorCommand::DeleteSessionsOf(client)
             | OperatorCommand::Kick(client)
             | OperatorCommand::Ban(client)
-            | OperatorCommand::Redirect(client) => Some(client),
+            | OperatorCommand::Redirect(client)
+            | OperatorCommand::Skip(client) => Some(client),
             _ => None,
         }
     }
@@ -80,6 +84,7 @@ impl fmt::Display for OperatorCommand {
             OperatorCommand::List => f.write_str("list clients, sessions and retained messages"),
             OperatorCommand::SetAddress => f.write_str("change the member's address"),
             OperatorCommand::Balance => f.write_str("move a client to another node"),
+            OperatorCommand::Skip(client) => write!(f, "skip the message on which {client} is stuck"),
         }
     }
 }

@@ -19,6 +19,17 @@ pub(crate) struct AdminLog<'a> {
     pub(crate) requests: Vec<AdminRequest<'a>>,
     /// The connections that the operator closed, each with the record, time and reason code of the command.
     pub(crate) closes: Vec<(ConnId, RecordIndex, Instant, u8)>,
+    /// The queued messages that the operator has tried to remove.
+    pub(crate) skips: Vec<SkippedMessage<'a>>,
+}
+
+/// The target of a command that skips a message.
+#[derive(Debug)]
+pub(crate) struct SkippedMessage<'a> {
+    pub(crate) fault: FaultId,
+    pub(crate) index: RecordIndex,
+    pub(crate) client_id: &'a str,
+    pub(crate) tag: MessageId,
 }
 
 /// A command that needs a log entry.
@@ -88,7 +99,13 @@ impl<'a> AdminLog<'a> {
                     fault: *fault,
                     node: *node,
                     command,
-                    deletes: command.client().map(|client| &*scenario.clients[client.index()].client_id),
+                    deletes: match command {
+                        OperatorCommand::DeleteSession(client)
+                        | OperatorCommand::DeleteSessionsOf(client) => {
+                            Some(&*scenario.clients[client.index()].client_id)
+                        }
+                        _ => None,
+                    },
                     submitted: index,
                     submitted_at: record.at,
                     answer: None,
@@ -98,6 +115,9 @@ impl<'a> AdminLog<'a> {
                     request.expect("an answer follows its command").answer = Some((index, record.at, result));
                 }
                 AdminEvent::Closed { conn, reason } => log.closes.push((*conn, index, record.at, *reason)),
+                AdminEvent::Skipping { fault, client_id, message } => {
+                    log.skips.push(SkippedMessage { fault: *fault, index, client_id, tag: *message });
+                }
                 _ => {}
             }
         }

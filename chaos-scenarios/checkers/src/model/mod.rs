@@ -48,7 +48,7 @@ use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::base::ids::is_archive;
 use broker_core::internal::message::is_node;
 use broker_core::time::Instant;
-use sim::history::{ClientIndex, EventKind, History, MessageId, Packet, Record};
+use sim::history::{AdminEvent, ClientIndex, EventKind, History, MessageId, Packet, Record};
 use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -353,6 +353,13 @@ fn drops(history: &History) -> RecordedDrops<'_> {
             && let Some(tag) = MessageId::parse(payload)
         {
             drops.entry((Some(&**client_id), tag)).or_default().push((index, DropReason::NotAuthorized));
+        }
+        // A skipped message leaves the queue in the same way as one that is too large for its client.
+        if let EventKind::Admin(event) = &record.kind
+            && let AdminEvent::Skipping { client_id, message, .. } = &**event
+        {
+            let drop = (index, DropReason::PacketTooLarge);
+            drops.entry((Some(&**client_id), *message)).or_default().push(drop);
         }
         if let EventKind::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.kind
             && let Some(tag) = MessageId::parse(payload)

@@ -477,6 +477,7 @@ fn visit_command(fields: &mut TableVisitor<'_>, command: &mut OperatorCommand, c
         ("list", OperatorCommand::List),
         ("set-address", OperatorCommand::SetAddress),
         ("balance", OperatorCommand::Balance),
+        ("skip", OperatorCommand::Skip(client)),
     ];
     fields.variant("command", command, &commands);
     match command {

@@ -1,11 +1,12 @@
-//! Checks that commands close their connections and deliver their messages.
+//! Checks that commands close their connections, and deliver or remove their messages.
 
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::HAS_REASON;
-use crate::model::admin::{AdminRequest, BANNED};
+use crate::model::admin::{AdminRequest, BANNED, SkippedMessage};
 use crate::model::{Conn, FaultWindow, Model, RecordIndex};
 use broker_core::TopicName;
+use broker_core::event::DropReason;
 use broker_core::internal::admin::browse::RECONNECT_TIME_S;
 use broker_core::time::Instant;
 use sim::history::{AdminEvent, EventKind, QoS};
@@ -21,6 +22,25 @@ pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
         .or_else(|| model.conns.values().find_map(|conn| outlives_session(model, conn)))
         .or_else(|| admin.requests.iter().find_map(|request| misdelivered(model, request)))
         .or_else(|| harmful_candidate(model))
+        .or_else(|| admin.skips.iter().find_map(|skip| not_skipped(model, skip)))
+}
+
+/// Checks that no connection gets a message that was skipped before it opened.
+fn not_skipped(model: &Model<'_>, skip: &SkippedMessage<'_>) -> Option<Violation> {
+    let request = model.faults.admin.requests.iter().find(|request| request.fault == skip.fault)?;
+    let ((answered, _), message) = (request.acknowledged()?, model.published.get(&skip.tag)?);
+    let is_locked = |(_, reason)| reason == DropReason::NotAuthorized;
+    is_judged!(model, "skipped messages",
+        message.retain || (message.qos != QoS::ExactlyOnce && message.sent.len() > 1)
+            => "the message may be queued again",
+        model.reasons(skip.client_id, skip.tag).any(is_locked) => "the message was locked",
+    )
+    .then_some(())?;
+    let sessions = model.sessions().filter(|(lifetime, ..)| lifetime.client_id == skip.client_id);
+    let mut deliveries = sessions.flat_map(|(.., deliveries)| deliveries);
+    let late = deliveries.find(|it| it.tag == Some(skip.tag) && model.conns[&it.conn].opened > answered)?;
+    let what = format!("{} was skipped, but reached a later connection of '{}'", skip.tag, skip.client_id);
+    Some(Violation::at(model, late.index, what).about(skip.tag).after([skip.index, answered]))
 }
 
 /// Checks that a reconnect would neither end the session of a candidate for balancing, nor publish its will.

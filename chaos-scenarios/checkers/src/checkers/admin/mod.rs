@@ -32,10 +32,11 @@ pub(super) const ADMIN_ANSWERED: Checker = Checker {
 ///   opened its next connection.
 /// - A missing message with QoS 0 or a recorded drop reason, for a shared subscription, or for a session
 ///   that is not connected and idle at the end or may have lacked the permission.
+/// - A skipped message that was locked, or may be queued again because it is retained or was resent with QoS 1.
 pub(super) const ADMIN_EFFECTIVE: Checker = Checker {
     number: 91,
     name: "AdminEffective",
-    statement: "a kick, ban, redirect or session deletion closes its connection; the operator's message is delivered once if it was acknowledged, and never if it was refused",
+    statement: "a kick, ban, redirect or session deletion closes its connection; the operator's message is delivered once if it was acknowledged, and never if it was refused; a skipped message reaches no later connection",
     clause: "ours",
     check: |model| if_durable(model, || effects::first_violation(model)),
 };

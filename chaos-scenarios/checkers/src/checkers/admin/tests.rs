@@ -4,6 +4,7 @@ use crate::checkers::admin::{ADMIN_ANSWERED, ADMIN_EFFECTIVE, LISTING_ACCURATE};
 use crate::checkers::causes::CLOSE_JUSTIFIED;
 use crate::checkers::client::sessions::{SESSION_PRESENT_ACCURATE, SESSION_RESUMED};
 use crate::checkers::client::wills::WILL_SENT;
+use crate::checkers::delivery::NO_SILENT_DROP;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::messages::MESSAGE_INTEGRITY;
 use crate::checkers::retained::RETAINED_LATEST;
@@ -153,6 +154,25 @@ fn the_operators_message_arrives_once_unless_it_was_refused() {
         run.ends();
         run.holds(&[MESSAGE_INTEGRITY]);
         assert_eq!(run.verdict(ADMIN_EFFECTIVE).violation().is_none(), holds);
+    }
+}
+
+#[test]
+fn a_skipped_message_may_be_missing_and_must_not_reach_a_later_connection() {
+    for is_delivered in [false, true] {
+        let (mut run, alice, bob) = start();
+        run.subscribes(alice, "a", QOS1);
+        run.leaves(alice, 0);
+        let message = run.says(bob, "a", QOS1);
+        record(&mut run, AdminEvent::Skipping { fault: FAULT, client_id: "alice".into(), message });
+        execute(&mut run, OperatorCommand::Skip(alice), Ok(0));
+        run.join_as(alice, run.connect_of(alice), true);
+        if is_delivered {
+            run.takes(alice, message, 1);
+        }
+        run.ends();
+        run.holds(&[NO_SILENT_DROP, SESSION_PRESENT_ACCURATE]);
+        assert_eq!(run.violates(ADMIN_EFFECTIVE), is_delivered);
     }
 }
 

@@ -464,7 +464,13 @@ impl<'s> ModelledQueue<'s> {
                 model.published.get(tag).is_some_and(|message| message.retain),
                 dropped_at + progress_delay(model) + transit,
             );
-            if !is_retained && faults.are_nodes_calm(dropped_at, at) && released.insert((*tag, false)) {
+            // A skipped message stays until its client's connection ends.
+            let is_skipped = faults.admin.skips.iter().any(|it| it.index == drops[0].0);
+            if !is_retained
+                && !is_skipped
+                && faults.are_nodes_calm(dropped_at, at)
+                && released.insert((*tag, false))
+            {
                 release_one(&mut self.copies, self.live.get_mut(tag), dropped_at, at);
             }
         }

@@ -16,7 +16,7 @@ use std::ops::Range;
 /// - Sessions that a CONNECT without a CONNACK may have replaced.
 /// - Deliveries that a subscription of the new session may explain.
 /// - A PUBREL that the client caused with a PUBREC, and one PUBREL for each message recorded as
-///   `NotAuthorized` or `PacketTooLarge` for the client.
+///   `NotAuthorized` or `PacketTooLarge` for the client, or that the operator has skipped.
 pub(in crate::checkers) const CLEAN_START_DISCARDS: Checker = Checker {
     number: 18,
     name: "CleanStartDiscards",
@@ -145,9 +145,9 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// The number of messages that the broker recorded as withheld from a client between two records, because
-/// they are forbidden or too large.
+/// they are forbidden, too large or skipped.
 fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usize {
-    let records = &model.history.records[between];
+    let records = &model.history.records[between.clone()];
     let withheld = records.iter().filter(|record| match &record.kind {
         EventKind::Broker { event: Event::Locked { client_id: whose, .. }, .. } => whose == client,
         EventKind::Broker { event: Event::Dropped { client_id: Some(whose), reason, .. }, .. } => {
@@ -155,7 +155,8 @@ fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usi
         }
         _ => false,
     });
-    withheld.count()
+    let skips = model.faults.admin.skips.iter();
+    withheld.count() + skips.filter(|it| it.client_id == client && between.contains(&it.index)).count()
 }
 
 const CONNACKS: &str = "Session Present flags";

@@ -42,6 +42,7 @@ const INGREDIENTS: &[Ingredient] = &[
     ("restore after a loss", [0, 0, 12], store_faults::restore_after_loss),
     ("absence", [0, 0, 55], outages::absence),
     ("another absence", [0, 0, 20], outages::absence),
+    ("crash after a deletion", [0, 0, 25], outages::crash_after_deletion),
     ("partition", [0, 0, 20], outages::partition),
     ("blackout", [0, 0, 8], outages::blackout),
     ("rolling upgrade", [0, 0, 15], outages::rolling_upgrade),

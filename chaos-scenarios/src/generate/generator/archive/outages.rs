@@ -49,6 +49,15 @@ fn miss_commands(builder: &mut ArchiveBuilder<'_>, first_ms: u64, last_ms: u64) 
     }
 }
 
+/// Ends a holder before it has acknowledged the readings that it has just deleted, so that its queue repeats them.
+pub(super) fn crash_after_deletion(builder: &mut ArchiveBuilder<'_>) {
+    let (node, at_ms) = (builder.any_node(), builder.any_time(2_500));
+    builder.command(at_ms, ArchiveCommand::Delete { filter: FIRST_FILTER.to_owned(), age_max_ms: None });
+    let kind = builder.pick(&[FaultKind::Kill { node }, FaultKind::PowerLoss { node }]);
+    let delay_ms = builder.rng.between(10, 150);
+    builder.fault(at_ms + delay_ms, 100, kind);
+}
+
 pub(super) fn partition(builder: &mut ArchiveBuilder<'_>) {
     if builder.is_cluster() {
         let kind = cluster::split(&mut builder.rng, &builder.nodes);

@@ -3,8 +3,8 @@
 use super::builder::SwarmBuilder;
 use crate::generate::generator::cluster::{members, upgrades};
 use broker_core::ids::NodeId;
-use sim::history::ClientIndex;
-use sim::scenario::{FaultKind, OpWeights, OperatorCommand, RandomRange, WillSpec};
+use sim::history::{ClientIndex, QoS};
+use sim::scenario::{FaultKind, OpWeights, OperatorCommand, PublishSpec, RandomRange, WillSpec};
 
 /// Issues administrative commands of all kinds.
 pub(super) fn admin_commands(builder: &mut SwarmBuilder<'_>) {
@@ -43,6 +43,29 @@ pub(super) fn balancing(builder: &mut SwarmBuilder<'_>) {
     }
     let (at_ms, node) = time_and_node(builder);
     builder.fault(at_ms, 0, FaultKind::Admin { node, command: OperatorCommand::List });
+}
+
+/// Adds a subscriber that keeps reconnecting without acknowledging. The operator skips the messages that block it.
+pub(super) fn stuck_session(builder: &mut SwarmBuilder<'_>) {
+    const TOPIC: &str = "stuck/t";
+    if builder.is_clean_only {
+        return;
+    }
+    let (client, publisher) = (builder.add_client("stuck", true), builder.add_client("feeder", true));
+    let (qos, from_ms) =
+        (builder.reliable_qos(), builder.rng.between(builder.base.min + 500, builder.base.max - 3_000));
+    builder.subscribe(builder.base.min, client, TOPIC, qos);
+    builder.fault(from_ms, 3_000, FaultKind::NoAck { client });
+    for at_ms in (from_ms + 100..from_ms + 2_700).step_by(400) {
+        builder.publish(at_ms, publisher, PublishSpec::new(TOPIC, QoS::ExactlyOnce));
+        let [offline_ms, skip_ms] = [builder.pick(&[1, 20, 200]), builder.pick(&[1, 10, 100, 280])];
+        builder.leave(at_ms + 100, client);
+        builder.connect(at_ms + 100 + offline_ms, client);
+        for node in Vec::from_iter(builder.scenario.topology.nodes.iter().map(|spec| spec.node)) {
+            let command = OperatorCommand::Skip(client);
+            builder.fault(at_ms + 100 + skip_ms, 0, FaultKind::Admin { node, command });
+        }
+    }
 }
 
 /// Changes the replicated settings. Members must fetch a large change, which is not broadcast.

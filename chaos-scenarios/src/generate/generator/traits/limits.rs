@@ -133,6 +133,40 @@ pub(super) fn access_rules(builder: &mut SwarmBuilder<'_>) {
     builder.publish(at_ms, client, PublishSpec::new(&topic, qos));
 }
 
+/// Denies a slow subscriber the topic of its backlog for a moment, which locks and unlocks a part of that backlog.
+pub(super) fn mistaken_access_rule(builder: &mut SwarmBuilder<'_>) {
+    const TOPICS: [&str; 3] = ["backlog/denied", "backlog/denied", "backlog/allowed"];
+    if builder.is_clean_only {
+        return;
+    }
+    let (client, publisher) = (builder.add_v5_client("slow", true), builder.add_client("feeder", true));
+    let (qos, from_ms) =
+        (builder.reliable_qos(), builder.rng.between(builder.base.min + 500, builder.base.max - 3_000));
+    builder.spec(client).receive_max = Some(builder.pick(&[1, 2, 4]));
+    builder.subscribe(builder.base.min, client, "backlog/#", qos);
+    builder.fault(from_ms, 2_500, FaultKind::LateAck { client, extra_ms: 200 });
+    for number in 0..20 {
+        let topic = builder.pick(&TOPICS);
+        builder.publish(from_ms + number * 10, publisher, PublishSpec::new(topic, qos));
+    }
+    let denied_ms = from_ms + builder.rng.between(100, 600);
+    let denied = [denied_ms, denied_ms + builder.pick(&[250, 500, 1_000])].map(Instant::from_millis);
+    if builder.rng.chance(1, 2) {
+        let left_ms = builder.rng.between(from_ms, from_ms + 1_500);
+        builder.leave(left_ms, client);
+        builder.connect(left_ms + 200, client);
+    }
+    let lists = &mut builder.scenario.acl;
+    for from in denied {
+        let later = lists.partition_point(|list| list.from <= from);
+        let open = AccessList { from, rules: Vec::new(), otherwise: true };
+        lists.insert(later, lists[..later].last().map_or(open, |list| AccessList { from, ..list.clone() }));
+    }
+    for list in lists.iter_mut().filter(|list| (denied[0]..denied[1]).contains(&list.from)) {
+        list.rules.insert(0, AccessRule::deny(Some(client), AccessAction::Subscribe, TOPICS[0]));
+    }
+}
+
 /// Adds a client that tries to connect for a moment, and then gives up. With MQTT 3.1.1, it would return
 /// when the faults end, and be refused forever.
 pub(super) fn add_visitor(builder: &mut SwarmBuilder<'_>, client_id: String, at_ms: u64) -> ClientIndex {

@@ -110,6 +110,8 @@ const TRAITS: &[SwarmFeature] = &[
     ("admin commands", 6, 45, commands::admin_commands),
     ("balancing", NEVER, 35, commands::balancing),
     ("settings changes", 10, 15, commands::settings_changes),
+    ("mistaken access rule", 16, 12, limits::mistaken_access_rule),
+    ("stuck session", 24, 8, commands::stuck_session),
     ("memory pressure", 10, 42, faults::memory_pressure),
     ("narrow member", NEVER, 50, single_faults::narrow_member),
     ("buffer limits", NEVER, 38, limits::buffer_limits),
