@@ -7,7 +7,7 @@ use crate::model::Model;
 use broker_core::extension::{self, Extension, Overlay};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, Federation, ForwardPolicy, PartitionPolicy, RoutingPolicy};
-use sim::history::{EventKind, Packet, QoS};
+use sim::history::{ClientIndex, EventKind, Packet, QoS, Record};
 use sim::scenario::{Architecture as Kind, BrokerOption, FaultKind, Scenario};
 use std::sync::OnceLock;
 
@@ -71,6 +71,8 @@ pub enum Occasion {
     /// A violation is excused if its message was published during, or just before, a disruption between
     /// nodes.
     Unrest,
+    /// Like [`Occasion::Unrest`], if the subscriber changed its node before the nodes had forwarded their queues.
+    Moved,
     /// A violation is excused at any time after a disruption between nodes, because it may appear only when a
     /// client moves to another node.
     Partition,
@@ -126,19 +128,47 @@ impl Occasion {
         }
         let sent = records()
             .filter(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Publish(_), .. }));
-        let granted = records()
-            .filter(|record| matches!(record.kind, EventKind::Received { packet: Packet::SubAck(_), .. }));
         let Some(sent_at) = sent.map(|record| record.at).min() else { return true };
         match self {
             Occasion::Always | Occasion::Partition | Occasion::BelowQos2 => true,
-            Occasion::Unrest => model.faults.disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
+            Occasion::Unrest => model.faults.nodes_disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
+            Occasion::Moved => {
+                let forwarded_at = model.faults.nodes_undisturbed_for(sent_at, FORWARDING_MAX);
+                Occasion::Unrest.is_met(model, violation) && may_have_moved(model, violation, forwarded_at)
+            }
             Occasion::Untold => {
+                let granted_at = last_suback(records(), None)
+                    .or_else(|| last_suback(model.history.records.iter(), violation.client));
                 let propagated_at =
-                    granted.map(|record| record.at).max().map(|at| model.faults.caught_up_at(at));
-                propagated_at.flatten().is_none_or(|propagated_at| sent_at < propagated_at)
+                    granted_at.and_then(|at| model.faults.nodes_undisturbed_for(at, IN_FLIGHT_MAX));
+                propagated_at.is_none_or(|propagated_at| sent_at < propagated_at)
             }
         }
     }
+}
+
+/// The time of the last SUBACK among `records`, for `subscriber` or for any client.
+fn last_suback<'r>(
+    records: impl Iterator<Item = &'r Record>,
+    subscriber: Option<ClientIndex>,
+) -> Option<Instant> {
+    let times = records.filter_map(|record| match record.kind {
+        EventKind::Received { client, packet: Packet::SubAck(_), .. }
+            if subscriber.is_none_or(|it| it == client) =>
+        {
+            Some(record.at)
+        }
+        _ => None,
+    });
+    times.max()
+}
+
+/// Whether the client of `violation` has connected to two nodes by `until`. True if the violation names no connection.
+fn may_have_moved(model: &Model<'_>, violation: &Violation, until: Option<Instant>) -> bool {
+    let Some(client_id) = violation.conn.and_then(|conn| model.conns[&conn].client_id()) else { return true };
+    let mut conns =
+        model.conns_of(client_id).filter(|conn| until.is_none_or(|until| conn.opened_at <= until));
+    conns.next().is_some_and(|first| conns.any(|conn| conn.node != first.node))
 }
 
 /// Whether a node may have been unable to reach another one, while it served clients, at some time up to `until`.
@@ -155,6 +185,8 @@ fn may_have_split(model: &Model<'_>, until: Instant) -> bool {
 
 /// How long a message may be in flight between healthy nodes.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
+/// How long healthy nodes may take to forward the messages that they have queued for each other.
+const FORWARDING_MAX: Duration = Duration::from_secs(3);
 
 /// Each federated node picks a member of a shared subscription on its own, so several get the message.
 const SHARED: Shortcoming = Shortcoming {
@@ -200,7 +232,7 @@ const LATE: Shortcoming = Shortcoming {
 const STRANDED: Shortcoming = Shortcoming {
     what: "messages queued for an unreachable node are lost for a client that leaves that node meanwhile",
     breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29],
-    when: Occasion::Unrest,
+    when: Occasion::Moved,
 };
 
 const TWO_SESSIONS: Shortcoming = Shortcoming {

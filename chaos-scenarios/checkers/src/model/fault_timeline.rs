@@ -46,6 +46,8 @@ pub struct FaultTimeline<'a> {
     /// When the nodes of a cluster were disturbed: by faults, by nodes that were down, by links
     /// that came up or broke, or by a change of leader. Unordered. Empty for a single node.
     disturbances: Vec<(Instant, Instant)>,
+    /// The same without the faults of clients.
+    node_disturbances: Vec<(Instant, Instant)>,
     /// Each downtime of a node: the node, when it went down, and when it was up again.
     outages: Vec<(NodeId, Instant, Instant)>,
     /// The first report of each connection that its gateway has refused or removed.
@@ -121,6 +123,7 @@ impl<'a> FaultTimeline<'a> {
             downs: Vec::new(),
             ups: Vec::new(),
             disturbances: Vec::new(),
+            node_disturbances: Vec::new(),
             outages: Vec::new(),
             gateway_closes: BTreeMap::new(),
             sockets: None,
@@ -183,7 +186,8 @@ impl<'a> FaultTimeline<'a> {
         faults.outages = outages(&faults, history);
         faults.clock_errors = ClockErrors::new(&faults, history, scenario);
         if faults.is_cluster() {
-            faults.disturbances = disturbances(&faults, history);
+            faults.disturbances = disturbances(&faults, history, |_| true);
+            faults.node_disturbances = disturbances(&faults, history, |kind| kind.client().is_none());
         }
         faults
     }
@@ -209,30 +213,44 @@ impl<'a> FaultTimeline<'a> {
     /// single node that is `at`. A cluster must first run for [`SETTLING`] without faults or leader changes;
     /// `None` if it never did.
     pub fn settles_at(&self, at: Instant) -> Option<Instant> {
-        self.undisturbed_for(at, SETTLING)
+        self.undisturbed_for(&self.disturbances, at, SETTLING)
     }
 
     /// The time by which every shard had certainly learned of all changes that other shards committed up to
     /// `at`. `None` if that may never have happened.
     pub fn caught_up_at(&self, at: Instant) -> Option<Instant> {
-        self.undisturbed_for(at, CATCHING_UP)
+        self.undisturbed_for(&self.disturbances, at, CATCHING_UP)
+    }
+
+    /// The end of the first `span` from `at` on in which no node or link was disturbed. `None` if there is none.
+    pub(crate) fn nodes_undisturbed_for(&self, at: Instant, span: Duration) -> Option<Instant> {
+        self.undisturbed_for(&self.node_disturbances, at, span)
     }
 
     /// Whether a cluster had a fault, a node or link that went down or up, or a leader change between the two
     /// times or shortly before. Always false for a single node.
     pub fn disturbed(&self, from: Instant, until: Instant) -> bool {
-        let from = Instant::from_nanos(from.as_nanos().saturating_sub(ELECTION.as_nanos() as u64));
-        self.disturbances.iter().any(|(begin, end)| *begin <= until && from <= *end)
+        is_disturbed(&self.disturbances, from, until)
     }
 
-    fn undisturbed_for(&self, at: Instant, span: Duration) -> Option<Instant> {
+    /// Like [`Self::disturbed`], without the faults of clients.
+    pub(crate) fn nodes_disturbed(&self, from: Instant, until: Instant) -> bool {
+        is_disturbed(&self.node_disturbances, from, until)
+    }
+
+    fn undisturbed_for(
+        &self,
+        disturbances: &[(Instant, Instant)],
+        at: Instant,
+        span: Duration,
+    ) -> Option<Instant> {
         if !self.is_cluster() {
             return Some(at);
         }
         let mut from = at;
         loop {
             let until = from + span;
-            let disturbing = self.disturbances.iter().filter(|(begin, end)| *begin <= until && from < *end);
+            let disturbing = disturbances.iter().filter(|(begin, end)| *begin <= until && from < *end);
             match disturbing.map(|(_, end)| *end).max() {
                 Some(end) => from = end,
                 None => return (until <= self.last_at).then_some(until),
@@ -499,8 +517,13 @@ fn outages(faults: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instan
 
 /// The intervals and moments in which a cluster had a fault, a node or link that went down or up, or a leader
 /// change.
-fn disturbances(faults: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
-    let windows = faults.windows.iter().map(|window| (window.from, window.until));
+fn disturbances(
+    faults: &FaultTimeline<'_>,
+    history: &History,
+    counts: fn(&FaultKind) -> bool,
+) -> Vec<(Instant, Instant)> {
+    let windows =
+        faults.windows.iter().filter(|window| counts(window.kind)).map(|window| (window.from, window.until));
     let downs = faults.outages.iter().map(|(_, down, up)| (*down, *up));
     let moments = history.records.iter().filter_map(|record| match record.kind {
         EventKind::NodeUp { .. }
@@ -510,6 +533,10 @@ fn disturbances(faults: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, 
         _ => None,
     });
     windows.chain(downs).chain(moments).collect()
+}
+
+fn is_disturbed(disturbances: &[(Instant, Instant)], from: Instant, until: Instant) -> bool {
+    disturbances.iter().any(|(begin, end)| *begin <= until && from <= *end + ELECTION)
 }
 
 /// For a fault that changes the membership, the time of the run's last replica move or election. The fault
