@@ -193,6 +193,49 @@ fn a_campaign_fails_if_it_misses_the_fault_or_the_subscribers_of_its_file() {
 }
 
 #[test]
+fn a_campaign_fails_if_one_subscriber_matches_nothing_or_no_message_is_skipped() {
+    let sandbox = Sandbox::new();
+    let clients = r#"{ name = "sensor", publish = "lab/t" }, { name = "logger", subscribe = "lab/#" }"#;
+    sandbox.write("a.toml", &format!(r#"client = [{clients}, {{ name = "other", subscribe = "lba/#" }}]"#));
+    sandbox.expect("chaos run a.toml --seeds 2 --markdown a.md", 2, &["the subscriber 'other'"]);
+    sandbox.expect("grep error a.md", 0, &["the subscriber 'other'"]);
+
+    for (resets, status, expected) in [(4, 0, "0 violations"), (1, 2, "the client was not stuck")] {
+        let resets =
+            (4..4 + resets).map(|at| format!(r#"{{ kind = "reset", client = "logger", at = "{at}s" }},"#));
+        let faults = String::from_iter(resets)
+            + r#"{ kind = "no-ack", client = "logger", at = "3s", for = "6s" },
+                 { kind = "admin", command = "skip", client = "logger", node = 1, at = "8s" }"#;
+        sandbox.write("b.toml", &format!("nodes = 3\nclient = [{clients}]\nfault = [{faults}]"));
+        sandbox.expect("chaos run b.toml --seeds 2", status, &[expected]);
+    }
+}
+
+#[test]
+fn the_limitations_of_routes_excuse_no_loss_long_after_a_subscription() {
+    let sandbox = Sandbox::new();
+    let scenario = r#"
+        architecture = "routes"
+        nodes = 3
+        node.sync_time = "10ms..30ms"
+        client = [
+            { name = "sensor", from = "2s", publish = "lab/t", every = "10ms", keep_alive = "2s" },
+            { name = "logger", subscribe = "lab/#", keep_alive = "2s" },
+        ]
+        fault = [
+            { kind = "client-crash", client = "logger", at = "3s", for = "6s" },
+            { kind = "power-loss", node = [1, 2, 3], at = "4s" },
+        ]"#;
+    sandbox.write("a.toml", scenario);
+    sandbox.expect("chaos run a.toml --seeds 6", 0, &["0 violations"]);
+    sandbox.expect(
+        "chaos run a.toml --seeds 6 --seeded-bug early-acknowledgement",
+        1,
+        &["NoAcknowledgedLoss"],
+    );
+}
+
+#[test]
 fn a_crash_counts_as_reached_only_if_its_disk_call_is_made() {
     let sandbox = Sandbox::new();
     for (disk_op, status, expected) in [(1, 0, "0 violations"), (1_000, 2, "did not make that disk call")] {

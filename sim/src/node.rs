@@ -19,7 +19,7 @@ mod segment_io;
 mod trace;
 mod wal_maintenance;
 
-pub(crate) use commands::QueuedCommand;
+pub(crate) use commands::{QueuedCommand, is_blocked};
 pub(crate) use context::NodeContext;
 pub(crate) use cpu::SimCpu;
 pub(crate) use cpu_counts::packets;

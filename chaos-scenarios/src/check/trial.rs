@@ -8,10 +8,10 @@ use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
 use chaos_checkers::{coverage_points, losses};
 use serde::{Deserialize, Serialize};
-use sim::history::{EventKind, History};
-use sim::scenario::{Fault, FaultKind, Scenario};
+use sim::history::{AdminEvent, EventKind, History};
+use sim::scenario::{Fault, FaultKind, OperatorCommand, Scenario};
 use sim::{CoreFactory, RunOptions, RunOutcome, TraceHash};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of a run. Two runs of the same family and seed have the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -279,10 +279,7 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
             let advice = advice_if_unreached(fault, &outcome.history)?;
             Some(format!("reached the fault {} ({}); {advice}", fault.id, fault.kind.keyword()))
         });
-        let is_idle = outcome.stats.delivered == 0 && coverage.packets.contains_key("sent SUBSCRIBE");
-        let delivery =
-            "delivered a message to a subscriber; check the publishers, the filters and the access rules";
-        coverage.unreached.extend(faults.chain(is_idle.then(|| delivery.to_owned())).map(|it| (it, 1)));
+        coverage.unreached.extend(faults.chain(idle_subscribers(model)).map(|it| (it, 1)));
     }
     TrialResult {
         family: family.name,
@@ -298,6 +295,27 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
         coverage_points,
         coverage,
     }
+}
+
+/// Describes the deliveries that a run lacks: all of them, or those for a client whose filters match no message.
+fn idle_subscribers(model: &Model<'_>) -> BTreeSet<String> {
+    let mut subscribers = BTreeMap::new();
+    for (lifetime, subs, deliveries) in model.sessions().filter(|(_, subs, _)| !subs.is_empty()) {
+        let mut topics = model.published.values().map(|message| &message.topic);
+        let has_match =
+            !deliveries.is_empty() || topics.any(|topic| subs.iter().any(|sub| sub.matches(topic)));
+        *subscribers.entry(model.client_of(lifetime)).or_insert(false) |= has_match;
+    }
+    if !subscribers.is_empty() && model.sessions().all(|(.., deliveries)| deliveries.is_empty()) {
+        let advice = "check the publishers, the filters and the access rules";
+        return BTreeSet::from([format!("delivered a message to a subscriber; {advice}")]);
+    }
+    let idle = subscribers.into_iter().filter(|(_, has_match)| !has_match);
+    idle.map(|(client, _)| {
+        let name = &model.scenario.clients[client.index()].client_id;
+        format!("published a message for the subscriber '{name}'; check its filters")
+    })
+    .collect()
 }
 
 /// Says how to make `fault` happen, if it did not.
@@ -317,6 +335,13 @@ fn advice_if_unreached(fault: &Fault, history: &History) -> Option<&'static str>
         });
         return (opened.sum::<i64>() == 0)
             .then_some("the client had no connection, so let the fault begin at another time");
+    }
+    if let FaultKind::Admin { command: OperatorCommand::Skip(_), .. } = fault.kind {
+        let is_skip =
+            |event: &AdminEvent| matches!(event, AdminEvent::Skipping { fault: id, .. } if *id == fault.id);
+        return (!later.any(|kind| matches!(kind, EventKind::Admin(event) if is_skip(event)))).then_some(
+            "the client was not stuck, so let it close three connections without acknowledging a message",
+        );
     }
     let (FaultKind::CrashAtDiskOp { node, .. }
     | FaultKind::FailSync { node }

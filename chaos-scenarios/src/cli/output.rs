@@ -39,7 +39,10 @@ impl OutputArgs {
     pub(crate) fn report(&self, origin: &RunOrigin, summary: &Summary, last: &str) -> Result<u8, String> {
         let (engine, unchecked) = (origin.engine, summary.unchecked().filter(|_| origin.is_complete));
         let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
-        store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
+        store(self.markdown.as_deref(), || {
+            let failure = unchecked.as_ref().map(|reason| format!("error: {reason}\n"));
+            Ok(report::markdown(engine, summary, &(failure.unwrap_or_default() + &notes)))
+        })?;
         store(self.json.as_deref(), || {
             ResultFile::render(
                 summary,

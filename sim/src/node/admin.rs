@@ -35,7 +35,11 @@ pub(crate) struct AdminRequests {
 impl AdminRequests {
     /// Submits the queued requests to the core.
     pub(super) fn submit(&mut self, broker: &mut dyn Broker, now: Instant) {
-        for command in self.commands.drain(..) {
+        for command in std::mem::take(&mut self.commands) {
+            if command.must_wait(broker, now) {
+                self.commands.push(command);
+                continue;
+            }
             let fault = command.fault;
             self.faults
                 .extend(command.execute(broker, now, &mut self.events).map(|request| (request, fault)));

@@ -5,7 +5,7 @@ use crate::scenario::OperatorCommand;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{PublishProperties, QoS as CoreQoS};
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::internal::admin::browse::NodeBrowser;
+use broker_core::internal::admin::browse::{NodeBrowser, StuckMessage};
 use broker_core::internal::admin::{self, AdminCommand, Message, RequestId};
 use broker_core::time::Instant;
 use broker_core::{Broker, TopicName};
@@ -21,7 +21,25 @@ pub(crate) struct QueuedCommand {
     pub(crate) client_id: ByteString,
 }
 
+/// The message that blocks the session of `client_id`, in a shard that the node leads.
+fn blocking_message<'b>(browser: &NodeBrowser<'b>, client_id: &str) -> Option<StuckMessage<'b>> {
+    browser.stuck_messages().find(|stuck| stuck.client == client_id && stuck.is_blocking())
+}
+
+/// Whether a message blocks the session of `client_id` at this node.
+pub(crate) fn is_blocked(broker: &dyn Broker, now: Instant, client_id: &str) -> bool {
+    NodeBrowser::of(broker, now).is_some_and(|browser| blocking_message(&browser, client_id).is_some())
+}
+
 impl QueuedCommand {
+    /// Whether the command waits for a message that is being read from disk.
+    pub(super) fn must_wait(&self, broker: &dyn Broker, now: Instant) -> bool {
+        matches!(self.command, OperatorCommand::Skip(_))
+            && NodeBrowser::of(broker, now)
+                .and_then(|browser| blocking_message(&browser, &self.client_id))
+                .is_some_and(|stuck| stuck.message.is_none())
+    }
+
     /// Executes the command and appends its records to `events`. Returns the request if an outcome follows.
     /// Does nothing if the core cannot be administered.
     pub(super) fn execute(
@@ -57,8 +75,7 @@ impl QueuedCommand {
                 return None;
             }
             OperatorCommand::Skip(_) => {
-                let mut candidates = browser.stuck_messages();
-                let stuck = candidates.find(|stuck| client_id == stuck.client && stuck.is_blocking())?;
+                let stuck = blocking_message(&browser, &client_id)?;
                 let message = MessageId::parse(&stuck.message?.payload)?;
                 events.push(AdminEvent::Skipping { fault, client_id, message });
                 AdminCommand::SkipMessage(stuck.id)

@@ -36,7 +36,7 @@ pub enum OperatorCommand {
     SetAddress,
     /// Redirects the node's oldest connection that a reconnect cannot harm, if it has one.
     Balance,
-    /// Discards the message at which the client's connections have ended, if the node leads that message's shard.
+    /// Discards the message at which the client's connections have repeatedly ended, if there is one.
     Skip(ClientIndex),
 }
 

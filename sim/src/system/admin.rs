@@ -3,7 +3,7 @@
 use super::BrokerSystem;
 use crate::context::{BrokerTimeScheduler, SimEvent};
 use crate::history::{EventKind, FaultId};
-use crate::node::QueuedCommand;
+use crate::node::{QueuedCommand, is_blocked};
 use crate::operator::REQUEST_TIMEOUT;
 use crate::scenario::{Architecture, FaultKind, OperatorCommand};
 use crate::world_config::engine_node;
@@ -26,6 +26,16 @@ impl BrokerSystem<'_> {
             | OperatorCommand::Ban(_)
             | OperatorCommand::Redirect(_)
             | OperatorCommand::List => 0..self.first_site_len(),
+            // The real runtime asks all members for the message, and forwards the command to its leader.
+            OperatorCommand::Skip(_) => {
+                let client_id = client_id.unwrap_or_default();
+                let leader = (0..self.first_site_len()).find(|host| {
+                    self.with_process(world, Node(*host), |process, cx| {
+                        is_blocked(process.broker_mut(), cx.local_now(), client_id)
+                    }) == Some(true)
+                });
+                leader.map_or(0..0, |host| host..host + 1)
+            }
             _ => receiver..receiver + 1,
         };
         for host in hosts.map(Node) {

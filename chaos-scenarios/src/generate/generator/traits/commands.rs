@@ -61,10 +61,8 @@ pub(super) fn stuck_session(builder: &mut SwarmBuilder<'_>) {
         let [offline_ms, skip_ms] = [builder.pick(&[1, 20, 200]), builder.pick(&[1, 10, 100, 280])];
         builder.leave(at_ms + 100, client);
         builder.connect(at_ms + 100 + offline_ms, client);
-        for node in Vec::from_iter(builder.scenario.topology.nodes.iter().map(|spec| spec.node)) {
-            let command = OperatorCommand::Skip(client);
-            builder.fault(at_ms + 100 + skip_ms, 0, FaultKind::Admin { node, command });
-        }
+        let (node, command) = (builder.any_node(), OperatorCommand::Skip(client));
+        builder.fault(at_ms + 100 + skip_ms, 0, FaultKind::Admin { node, command });
     }
 }
 
