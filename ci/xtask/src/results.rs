@@ -1,6 +1,12 @@
 //! The file that records how each seeded bug was detected, with one line of JSON per bug.
-//! `docs/reference/seeded-bugs.md` describes the fields. The tasks write only the `measurement` field; a test
-//! in `chaos-scenarios` derives the other fields.
+//! A test in `chaos-scenarios` derives `bug`, `description`, `judge` and `regression` from the files. The tasks
+//! write only `measurement`, which is `"unmeasured"` until then. It has these fields:
+//!
+//! - `commit`: the measured commit; `-dirty` marks uncommitted changes.
+//! - `detected_by`: any of `campaign`, `judge` and `regression`. A search can be short, so an empty list does not
+//!   mean that a longer search fails.
+//! - `campaigns`: for each `engine`, the `seeds` until the first failure (0 for a regression seed), its `family`,
+//!   and the `violated` invariants (`crash` for a panic).
 
 use crate::campaign::FailedSeed;
 use crate::error::{Error, Result};

@@ -1,4 +1,17 @@
 //! The seeded bugs: patches that each introduce one bug, to show that the simulator detects it.
+//!
+//! These bugs have no patch, because a second mechanism masks them:
+//!
+//! | bug | masked by |
+//! |---|---|
+//! | An attach is applied although the session changed since the query | the gateway, which finds its client gone |
+//! | A shard accepts requests from a connection that lost its session | publisher fencing |
+//! | A restarted node knows only the founders | the membership that peers send on each new link |
+//! | A dropped gateway is told that its lease continues | the sequence number of its next request |
+//! | A stopping node does not flush to its clients | their resends |
+//! | A connection from a peer's earlier boot is used | the handshake |
+//! | Input during a turn schedules no new turn | the next event |
+//! | A link stays open after a failed write | the reader's error |
 
 use crate::args::{self, Args};
 use crate::error::{Error, Result};

@@ -1,6 +1,11 @@
 //! The share of runs that reach each marker. A run cannot tell which of its markers are rare, and must not
-//! depend on other runs, so the counts are generated in advance. `docs/internals/search.md` gives the
-//! command.
+//! depend on other runs, so the counts are generated in advance. Regenerate them after adding markers or
+//! changing the swarm:
+//!
+//! ```sh
+//! chaos run --scenario cluster-guided-swarm --seeds 150 --verbose |
+//!     awk '$1 == "marker:" { print $2, $3 }' > sim/src/nemesis/marker_reach.txt
+//! ```
 
 use broker_core::internal::markers::Marker;
 use std::collections::BTreeMap;

@@ -1,4 +1,7 @@
 //! The facts about the node's end of each connection. Only the simulator provides them.
+//!
+//! A client sees a close or an acknowledgement only after a delay, so on other engines the checkers must estimate
+//! when a node acted.
 
 use super::Conn;
 use super::fault_timeline::FaultTimeline;

@@ -3,6 +3,19 @@
 //!
 //! A run stores its effects in its [`Coverage`]. A campaign's summary expands them into pairs, whose counts
 //! add up when summaries are merged.
+//!
+//! An enabled option does not count; the history or a marker must show its effect. A fault counts once it is
+//! injected, but a crash, a disk error, a full disk or a damaged segment must also be noticed.
+//!
+//! Tests require an entry for each addition to the broker or the simulator:
+//!
+//! | addition | needs |
+//! |---|---|
+//! | an option outside the runtime's sections, `[[acl]]` and `[[bridge]]` | a row in `features.rs` |
+//! | a feature | a trait in `generate/generator/traits`, with an effect in about three dense runs of ten |
+//! | a fault | a class in `faults.rs`, and a trait |
+//! | a setting of simulated nodes or clients | a trait that varies it |
+//! | a reserved topic or client identifier | a family and a checker, or a reason, in `tests/reserved_names.rs` |
 
 mod evidence;
 mod faults;

@@ -9,6 +9,10 @@
 //!   checker that objects to a side effect would miss the real defect.
 //! - Some mutants are behaviour that MQTT or the README allows. The mutation decides that from the original
 //!   run, before the checkers run and without their exemptions.
+//!
+//! A mutant that the checkers accept is a *survivor*. `chaos replay SCENARIO SEED --history` shows its original
+//! history. If MQTT or the README allows the mutant, add that reason to the mutation. Otherwise narrow the
+//! checker's exemption, and run a campaign to see that the correct broker still passes.
 
 mod connections;
 mod edit;

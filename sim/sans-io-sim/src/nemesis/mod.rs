@@ -1,5 +1,6 @@
 //! The nemesis: decides at each injection point of a run whether to inject faults. `SEARCH.md` describes the
-//! design, and Quorate's `docs/internals/search.md` its variant for long runs.
+//! design. Runs that are too long for a corpus use `Nemesis::independent`, which depends on its seed alone: each
+//! site has a token bucket in place of the frequencies of earlier runs.
 //!
 //! The caller describes each point as a [`InjectionPointVisit`], and schedules the returned [`NemesisStep`]s.
 //! This module is internal, and may change in any version.

@@ -9,6 +9,19 @@
 //! | `model`, `sessions`, `queue` | the model |
 //! | `journal`, `requests`, `cause` | explain a mismatch |
 //! | `choices` | enumerates the choices that MQTT leaves to the broker |
+//!
+//! The check does not compare:
+//!
+//! - Values that the broker chooses: packet identifiers of first deliveries, outbound aliases, reason strings and
+//!   assigned identifiers. They must only be valid.
+//! - The order across topics, QoS levels or shared subscriptions, which MQTT does not define.
+//! - The order of a QoS 0 publish and an older retained message for the next SUBSCRIBE, which does not wait for
+//!   that publish.
+//! - The options of a message in transit while its subscription is replaced. Old and new are both allowed.
+//! - QoS 0 for an offline session, and the reason code 0x10. Both are optional.
+//! - Times within 250 ms, because timers have a resolution.
+//! - Queue limits of clean sessions, `outbox_bytes_max`, access rules and keep-alive timeouts. The history
+//!   checkers cover them.
 
 mod cause;
 mod choices;

@@ -1,4 +1,7 @@
 //! The outcomes of a run as its clients see them, and their comparison with those of another run.
+//!
+//! The comparison omits the outcomes that MQTT leaves open: QoS 0 messages for an offline subscriber,
+//! retransmissions, and the member of a shared subscription that gets a message.
 
 use super::script::{AFTER_CONNECT_MS, MEMBER_PREFIX, PauseBetweenRounds, Script};
 use broker_core::event::{DropReason, Event};

@@ -2,7 +2,18 @@
 //! alerts.
 //!
 //! Each workload is a task that uses only MQTT, HTTP and the nodes' files, and judges its own observations.
-//! See `docs/internals/operations-campaign.md`.
+//! `cases.rs` lists the statements of invariants 210 to 216. Files are real, so a crash is like `kill -9`.
+//!
+//! No simulation runs the following code. Tests with real nodes cover it.
+//!
+//! - Signals, systemd, the admin socket, the disk thread, the I/O threads and the memory monitor.
+//! - The command-line clients, including the half of `quorate join` that writes files.
+//! - SCRAM, WebSocket, the PROXY protocol, CRLs, renewed certificates, discovery and the audit file.
+//! - The salvage of the archive's SQLite file.
+//! - The sockets of bridges, the HTTP routes of backups, e-mail, and the formats of chat services.
+//! - Alerts other than `node_down`, `no_quorum`, `settings_differ`, `clock_differs`, `topic_silent`,
+//!   `session_stuck`, `failed_logins` and `disk_nearly_full`. A run checks only that they do not fire.
+//! - Administration of a standalone or federated node, and of members with different versions.
 
 mod access;
 mod alert_causes;
