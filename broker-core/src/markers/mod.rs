@@ -12,7 +12,7 @@
 //!
 //! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
 //! audits generate no code, `buggify!` is the constant `false`, and `threshold!` is its value. With it, all
-//! are inert on every thread that runs no simulation. See `docs/internals/search.md`.
+//! are inert on every thread that runs no simulation. See `docs/internals/simulation.md`.
 
 #[cfg(feature = "simulation")]
 macro_rules! marker {

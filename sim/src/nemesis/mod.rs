@@ -3,7 +3,7 @@
 //!
 //! Each injection is an ordinary timed fault or step that starts after the event that caused it. The scenario
 //! with these added replays the run exactly, so checkers, shrinkers and reports know nothing of the
-//! nemesis. See `docs/internals/search.md`.
+//! nemesis. See `docs/internals/simulation.md`.
 
 mod action;
 mod client_actions;

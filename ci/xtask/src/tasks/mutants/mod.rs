@@ -23,14 +23,14 @@ Usage: ci/mutants [--sample N [--sample-key KEY]]
 Needs cargo-mutants (cargo install cargo-mutants --locked), which lists the mutants. They share
 one build, each behind a run-time switch. Each runs against those tests of the core and the
 simulator, and those seeds of short campaigns, that reach it. A full run takes days on two cores.
-The result replaces the previous one in docs/reference/seeded-bugs.md.
+The result replaces the previous one in docs/internals/simulation.md.
 
 A full run does not test detected mutants again until target/mutants is removed.
 
   --sample N         test N random mutants, and report the score with its confidence interval
   --sample-key KEY   selects the sample (default: the current commit)";
 
-const PAGE: &str = "docs/reference/seeded-bugs.md";
+const PAGE: &str = "docs/internals/simulation.md";
 const SECTION: &str = "mutants";
 
 const MUTATED: &str = "broker-core/src/**";
