@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 ///   a QoS.
 /// - A retained message is compared only with messages that were published with RETAIN, because the
 ///   others do not replace it. In the simulator, outside a federation and without a bridge, that does not apply with
-///   QoS 1 or 2 if the session has subscribed to the topic only once.
+///   QoS 1 or 2 if the session has subscribed to the topic only once so far.
 /// - A message that was resent after the later one, or last sent on another connection that got no CONNACK:
 ///   the broker cannot know the order. If both were first sent on one connection, the order is still checked,
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
@@ -145,10 +145,11 @@ fn precedes_live_messages(
     delivery: &Delivery<'_>,
     message: &Publication<'_>,
 ) -> bool {
+    let subs = model.subs_of(lifetime.no).iter();
     model.records_all_drops()
         && delivery.publish.qos != QoS::AtMostOnce
         && lifetime.began == SessionStart::Anew
-        && model.subs_of(lifetime.no).iter().filter(|sub| sub.matches(&message.topic)).count() == 1
+        && subs.filter(|sub| sub.requested < delivery.index && sub.matches(&message.topic)).count() == 1
 }
 
 /// Whether `message` is retained with QoS 0, and an older retained message of its topic with a higher QoS was

@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 ///   first delivery, because that can delay the report of the loss. Crashes, stops and isolation for more
 ///   than a lease do not count.
 /// - A retained message may suppress a will message even if it was published up to 7 s before the will's
-///   connection was last known to work, or before an impairment at that time began. The clock error since that
-///   retained message counts too.
+///   connection was last known to work, or before an impairment at that time began. Without a fault of a node or
+///   link around that time, the margin is 0.25 s. The clock error since that retained message counts too.
 pub(in crate::checkers) const NO_STALE_WILL: Checker = Checker {
     number: 78,
     name: "NoStaleWill",
@@ -210,7 +210,12 @@ fn wrongly_superseded(
     model.cases.judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
-    let earliest = before(healthy_until, LIVENESS_AGE).max(model.at(will.first().index));
+    // The shard estimates the end of the connection only if the gateway could not report it.
+    let is_estimated = model.faults.nodes_disturbed(before(conn.alive_at, LIVENESS_AGE), model.at(index))
+        || (!model.faults.is_cluster()
+            && availability.impaired(conn.alive_at, model.at(index)).next().is_some());
+    let age = if is_estimated { LIVENESS_AGE } else { ON_TIME };
+    let earliest = before(healthy_until, age).max(model.at(will.first().index));
     let is_newer = |write: &RetainedWrite| {
         let skew = model.faults.clock_skew_between(model.at(write.first()), model.at(index));
         write.first() < index && write.acknowledged.is_none_or(|done| model.at(done) + skew >= earliest)

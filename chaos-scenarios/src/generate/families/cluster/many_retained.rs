@@ -32,6 +32,8 @@ fn make(seed: u64) -> Scenario {
         };
         let (at_ms, qos) = (builder.ms(4_000, 6_500), builder.any_qos());
         builder.first_connect(at_ms, reader);
+        // A repeated SUBSCRIBE would allow a retained message after a live one.
+        builder.spec(reader).conduct.resubscribes = seed.is_multiple_of(2);
         builder.subscribe(at_ms, reader, "m/+", qos);
         subscribed_ms.push(at_ms);
     }

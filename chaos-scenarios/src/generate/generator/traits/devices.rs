@@ -38,6 +38,26 @@ fn boot(builder: &mut SwarmBuilder<'_>, topic: &str, node: NodeId, at_ms: u64) -
     client
 }
 
+/// Adds a device that returns within the delay of its retained will, and later dies. Another client writes the will's
+/// topic between the two ends of its connections.
+pub(super) fn returning_device(builder: &mut SwarmBuilder<'_>) {
+    const TOPIC: &str = "will/returning";
+    if builder.is_clean_only {
+        return;
+    }
+    let (device, writer) = (builder.add_v5_client("returning", true), builder.add_any_client("writer"));
+    let (qos, delay_s) = (builder.reliable_qos(), builder.pick(&[1, 2]));
+    builder.spec(device).will =
+        Some(WillSpec { topic: TOPIC.to_owned(), qos, retain: true, delay_s, expiry_s: None });
+    let lost_ms = builder.rng.between(builder.base.min + 500, builder.end_ms());
+    let written_ms = lost_ms + builder.pick(&[500, 2_500, 2_500]);
+    builder.at(lost_ms, device, Action::Drop);
+    builder.connect(lost_ms + 200, device);
+    builder.publish(written_ms, writer, PublishSpec::new(TOPIC, qos).retained());
+    builder.at(written_ms + 1_000, device, Action::Drop);
+    builder.extend_to(written_ms + 4_000);
+}
+
 /// Adds a device that wakes, publishes, and sleeps once it has the acknowledgement. Its commands are queued.
 pub(super) fn sleeping_device(builder: &mut SwarmBuilder<'_>) {
     let (device, sender) = (builder.add_client("sleeper", true), builder.add_any_client("commander"));

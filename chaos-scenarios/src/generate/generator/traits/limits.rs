@@ -145,9 +145,10 @@ pub(super) fn mistaken_access_rule(builder: &mut SwarmBuilder<'_>) {
     builder.spec(client).receive_max = Some(builder.pick(&[1, 2, 4]));
     builder.subscribe(builder.base.min, client, "backlog/#", qos);
     builder.fault(from_ms, 2_500, FaultKind::LateAck { client, extra_ms: 200 });
-    for number in 0..20 {
+    // The longer backlog exceeds the part that a shard pushes to the gateway.
+    for number in 0..builder.pick(&[20, 80]) {
         let topic = builder.pick(&TOPICS);
-        builder.publish(from_ms + number * 10, publisher, PublishSpec::new(topic, qos));
+        builder.publish(from_ms + number * 2, publisher, PublishSpec::new(topic, qos));
     }
     let denied_ms = from_ms + builder.rng.between(100, 600);
     let denied = [denied_ms, denied_ms + builder.pick(&[250, 500, 1_000])].map(Instant::from_millis);

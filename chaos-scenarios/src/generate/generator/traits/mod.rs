@@ -87,6 +87,7 @@ const TRAITS: &[SwarmFeature] = &[
     ("presence", NEVER, 70, devices::presence),
     ("sleeping device", NEVER, 40, devices::sleeping_device),
     ("silent device", NEVER, 40, devices::silent_device),
+    ("returning device", 20, 10, devices::returning_device),
     ("late connect", NEVER, 55, devices::late_connect),
     ("unnamed device", NEVER, 33, devices::unnamed_device),
     ("constrained device", NEVER, 33, devices::constrained_device),

@@ -3,7 +3,7 @@
 use super::builder::SwarmBuilder;
 use super::limits::add_visitor;
 use broker_core::time::Instant;
-use sim::history::{QoS, Version};
+use sim::history::{ClientIndex, QoS, Version};
 use sim::scenario::{
     AccessAction, AccessRule, Action, BrokerOption, BuggifyPoint, FaultKind, PublishSpec, WillSpec,
 };
@@ -119,8 +119,8 @@ pub(super) fn client_id_prefixes(builder: &mut SwarmBuilder<'_>) {
     builder.fault(0, 0, FaultKind::Stranger { client });
 }
 
-/// Chooses the handling of full queues, and sends an absent subscriber more than its queue holds. Another
-/// subscriber may take the messages.
+/// Chooses the handling of full queues, and sends a slow or absent subscriber more than its queue holds. Another
+/// subscriber may take the messages of an absent one.
 pub(super) fn full_queue(builder: &mut SwarmBuilder<'_>) {
     use BrokerOption::{DropNewest, DropOldest, RefuseWhenFull};
     let option = builder.pick(&[None, None, Some(DropNewest), Some(DropOldest), Some(RefuseWhenFull)]);
@@ -132,6 +132,9 @@ pub(super) fn full_queue(builder: &mut SwarmBuilder<'_>) {
     }
     let (publisher, client) = (builder.add_any_client("filler"), builder.add_client("overfull", true));
     builder.subscribe(builder.base.min, client, "$full/t", QoS::AtLeastOnce);
+    if builder.rng.chance(1, 3) {
+        return outpace(builder, publisher, client, bytes_max);
+    }
     builder.leave(builder.base.min + 1_000, client);
     if builder.rng.chance(1, 2) {
         let taker = builder.add_any_client("taker");
@@ -141,6 +144,19 @@ pub(super) fn full_queue(builder: &mut SwarmBuilder<'_>) {
     for _ in 0..6 {
         let (at_ms, qos) =
             (builder.rng.between(builder.base.min + 1_000, builder.end_ms() - 1), builder.reliable_qos());
+        builder.publish(at_ms, publisher, PublishSpec { payload_bytes, ..PublishSpec::new("$full/t", qos) });
+    }
+}
+
+/// Publishes faster than `client` acknowledges, so that its queue is alternately full and has room for one message.
+fn outpace(builder: &mut SwarmBuilder<'_>, publisher: ClientIndex, client: ClientIndex, bytes_max: u64) {
+    let (qos, from_ms) =
+        (builder.reliable_qos(), builder.rng.between(builder.base.min + 500, builder.base.max - 3_000));
+    builder.spec(client).receive_max = Some(1);
+    builder.spec(publisher).conduct.backoff.first_ms = 20;
+    builder.fault(from_ms, 2_500, FaultKind::LateAck { client, extra_ms: 60 });
+    let payload_bytes = Some(u32::try_from(bytes_max / 5).expect("the limit is low"));
+    for at_ms in (from_ms..).step_by(5).take(24) {
         builder.publish(at_ms, publisher, PublishSpec { payload_bytes, ..PublishSpec::new("$full/t", qos) });
     }
 }
