@@ -5,8 +5,10 @@ use super::causes::is_bridged;
 use super::{Checker, Violation, if_durable};
 use crate::model::{Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::event::DropReason;
-use broker_core::time::Duration;
+use broker_core::internal::topic::filter_sets::intersect;
+use broker_core::time::{Duration, Instant};
 use sim::history::QoS;
+use sim::scenario::{AccessAction, AccessRule};
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, runs outside the simulator, and runs in which `backlog.when_full`
@@ -83,13 +85,25 @@ fn is_taken_by_bridge(model: &Model<'_>, message: &Publication<'_>) -> bool {
         && !drops.any(|(_, drops)| drops.iter().any(|(_, reason)| *reason == DropReason::QueueFull))
 }
 
-/// Whether `lifetime` ever lacked the permission to read a message that one of its subscriptions matches.
+/// Whether the queue of `lifetime` may be locked: it ever lacked the permission to read a message that one of its
+/// subscriptions matches, or a later rule denies it any topic of a subscription, which a message on disk could have.
 pub(super) fn may_be_denied(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> bool {
+    let (subs, lists) = (model.subs_of(lifetime.no), &model.scenario.acl);
     let is_denied = |message: &Publication<'_>| {
-        model.subs_of(lifetime.no).iter().any(|sub| sub.matches(&message.topic))
+        subs.iter().any(|sub| sub.matches(&message.topic))
             && !model.may_always_read(lifetime.client_id, &message.topic)
     };
-    !model.scenario.acl.is_empty() && model.published.values().any(is_denied)
+    let withdraws = |rule: &AccessRule| {
+        !rule.allow
+            && rule.action == AccessAction::Subscribe
+            && rule
+                .client
+                .is_none_or(|client| model.conns_of(lifetime.client_id).any(|it| it.client == client))
+            && subs.iter().any(|sub| intersect(&rule.filter, sub.filter.as_str()).is_some())
+    };
+    let mut changes = lists.iter().filter(|list| list.from > Instant::ZERO);
+    !lists.is_empty()
+        && (model.published.values().any(is_denied) || changes.any(|list| list.rules.iter().any(withdraws)))
 }
 
 /// The name of the queue in which the messages of `sub` wait.
@@ -126,7 +140,10 @@ fn may_take<'a>(
     // A federated node assigns the messages of a group directly to the queue of a member.
     let is_dropped = is_full(queue_of(lifetime, sub))
         || (!model.faults.has_single_session_store() && is_full(lifetime.client_id));
+    // The drop may concern the retained copy for a later SUBSCRIBE.
+    let is_received =
+        || model.deliveries_of(lifetime.no).iter().any(|it| it.tag == Some(message.tag) && !it.retained);
     may_exist
         && sub.perhaps(message.first().index, acknowledged)
-        && !(is_dropped && has_durable_queue(model, lifetime, sub))
+        && (!(is_dropped && has_durable_queue(model, lifetime, sub)) || is_received())
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - The values of statistics other than `uptime`. For `$SYS/broker/uptime`, only the format is checked.
 /// - An uptime may fall once for each restart of its node.
+/// - A live message may follow the newer retained one of a repeated SUBSCRIBE.
 pub(super) const SYS_MESSAGES_VALID: Checker = Checker {
     number: 41,
     name: "SysMessagesValid",
@@ -19,8 +20,8 @@ pub(super) const SYS_MESSAGES_VALID: Checker = Checker {
 };
 
 fn nodes_tell(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
-    // For each node: the uptime that it reported last, and how often its uptime fell.
-    let mut uptimes: BTreeMap<NodeId, (u64, usize)> = BTreeMap::new();
+    // For each node and RETAIN flag: the uptime that such a message follows, and how often the uptime fell.
+    let mut uptimes: BTreeMap<(NodeId, bool), (u64, usize)> = BTreeMap::new();
     for index in model.indexes_of(lifetime) {
         let EventKind::Received { packet: Packet::Publish(publish), .. } = &model.record(index).kind else {
             continue;
@@ -49,18 +50,18 @@ fn nodes_tell(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Viola
         let Some(uptime) = seconds(publish) else {
             return wrong(format!("{} is not a number of seconds", publish.topic));
         };
-        let known = uptimes.entry(node).or_insert((uptime, 0));
-        let falls = known.1 + usize::from(uptime < known.0);
+        let (previous, falls) = uptimes.get(&(node, publish.retain)).copied().unwrap_or_default();
+        let falls = falls + usize::from(uptime < previous);
         let begun = model.faults.ups.iter().filter(|(up, other)| *other == node && *up < index).count();
         // The first start is not a restart.
         if falls >= begun.max(1) {
             return wrong(format!(
-                "the uptime of node {node} fell from {} s to {uptime} s, but the node started only {begun} \
-                 times",
-                known.0
+                "the uptime of node {node} fell from {previous} s to {uptime} s, but the node started only \
+                 {begun} times"
             ));
         }
-        *known = (uptime, falls);
+        uptimes.insert((node, publish.retain), (uptime, falls));
+        uptimes.entry((node, true)).or_default().0 = uptime;
     }
     None
 }

@@ -487,6 +487,13 @@ impl<'m, 'a> FaultIndex<'m, 'a> {
             FaultKind::DiskFull { node: full } if full == node => {
                 Period::of(window).overlaps(self.with_stale_news(period, NEWS))
             }
+            // A node that cannot zero its next segment has no space. Writes fail until its process ends.
+            FaultKind::FailWrite { node: failing } if failing == node => {
+                let mut downs = self.model.faults.downs.iter();
+                let exit = downs.find(|down| down.node == node && window.from <= down.at);
+                let until = exit.map_or(self.model.faults.last_at, |down| down.at).max(window.until);
+                Period::new(window.from, until).overlaps(self.with_stale_news(period, NEWS))
+            }
             FaultKind::SmallDisk { node: small, bytes } if small == node && window.from <= period.until => {
                 self.disk_demand(node, self.with_stale_news(period, COMPACTION)) >= bytes
             }

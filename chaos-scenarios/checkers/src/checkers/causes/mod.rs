@@ -39,6 +39,7 @@ pub(super) use full_queues::{is_bridged, may_have_refused, may_refuse_operator};
 /// - A full disk or a drain remains a cause for 2.5 s after its end, plus any outage during which a node
 ///   cannot learn of the end. In a replicated cluster, a full disk of any member is a cause, but in the
 ///   simulator only for a PUBLISH.
+/// - A disk whose writes fail counts as full, until its node exits.
 /// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it. In the
 ///   simulator, the recorded space must also have been too small for the pending publishes.
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node its

@@ -43,6 +43,20 @@ fn a_node_that_begins_anew_tells_so_once() {
 }
 
 #[test]
+fn a_retained_report_may_precede_an_older_live_one_but_not_follow_a_newer_one() {
+    for is_retained_first in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let watcher = builder.durable("watcher");
+        for (payload, retain) in [("5", is_retained_first), ("2", !is_retained_first)] {
+            let (topic, payload) = ("$SYS/brokers/1/uptime".into(), payload.into());
+            builder.takes_as(watcher, Publish { topic, payload, retain, ..Publish::default() });
+        }
+        assert_eq!(builder.violates(SYS_MESSAGES_VALID), !is_retained_first);
+    }
+}
+
+#[test]
 fn what_no_node_can_have_told_is_found() {
     for (topic, value) in [
         ("$SYS/brokers/9/uptime", "1"),
