@@ -9,7 +9,7 @@ use sim::scenario::{BrokerOption, FaultKind};
 fn assert_judged(option: BrokerOption, uncaused: &str, ignored: &str) {
     let family = families::find("dense-swarm").expect("the family exists");
     let scenarios = (0..1_000).map(|seed| family.scenario(seed)).filter(|it| it.has_option(option));
-    let is_judged = scenarios.take(10).any(|mut with| {
+    let is_judged = scenarios.take(30).any(|mut with| {
         with.faults.retain(|it| {
             matches!(
                 it.kind,

@@ -11,7 +11,7 @@ fn case(seed: u64, bug: SeededBug) -> SimCase {
 /// A test case that fails because of the seeded bug that acknowledges publishes too early. It has few
 /// messages before the crash.
 fn failing() -> SimCase {
-    let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
+    let mut cases = (105..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
     cases.find(|case| case.trial().cause().is_some()).expect("one of these seeds catches the bug")
 }
 

@@ -179,7 +179,12 @@ mod tests {
         assert!(testbed::has_reached(&bed, FeatureLevel::NEWEST));
         complete(&mut bed, TransitionKind::Join);
         assert!(bed.metadata(1).members().contains_key(&NodeId(4)));
-        for kind in [TransitionKind::SetReplicas(4), TransitionKind::Drain, TransitionKind::ChangeSettings] {
+        for kind in [
+            TransitionKind::Drain,
+            TransitionKind::Drain,
+            TransitionKind::SetReplicas(4),
+            TransitionKind::ChangeSettings,
+        ] {
             let version = bed.metadata(1).version();
             complete(&mut bed, kind);
             assert!(bed.metadata(1).version() > version, "{kind:?}");
