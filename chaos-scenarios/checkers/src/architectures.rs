@@ -3,7 +3,7 @@
 //! is wrong or untested.
 
 use crate::checkers::Violation;
-use crate::model::Model;
+use crate::model::{Model, Publication};
 use broker_core::extension::{self, Extension, Overlay};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, Federation, ForwardPolicy, PartitionPolicy, RoutingPolicy};
@@ -81,6 +81,9 @@ pub enum Occasion {
     Untold,
     /// A violation is excused unless its message was published by a client, and delivered with QoS 2.
     BelowQos2,
+    /// A violation is excused if its message has QoS 2, and its publisher had used the same packet identifier in a
+    /// session that a second one replaced.
+    ReusedIdentifier,
 }
 
 impl Shortcoming {
@@ -118,6 +121,10 @@ impl Occasion {
         if self == Occasion::Partition {
             return may_have_split(model, records().map(|record| record.at).fold(violation.at, Instant::max));
         }
+        if self == Occasion::ReusedIdentifier {
+            let message = violation.message.and_then(|tag| model.published.get(&tag));
+            return message.is_some_and(|message| may_meet_old_identifier(model, message));
+        }
         if self == Occasion::BelowQos2 {
             let message = violation.message.and_then(|tag| model.published.get(&tag));
             return message.is_some_and(|message| message.will_of.is_some())
@@ -130,7 +137,7 @@ impl Occasion {
             .filter(|record| matches!(record.kind, EventKind::Sent { packet: Packet::Publish(_), .. }));
         let Some(sent_at) = sent.map(|record| record.at).min() else { return true };
         match self {
-            Occasion::Always | Occasion::Partition | Occasion::BelowQos2 => true,
+            Occasion::Always | Occasion::Partition | Occasion::BelowQos2 | Occasion::ReusedIdentifier => true,
             Occasion::Unrest => model.faults.nodes_disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
             Occasion::Moved => {
                 let forwarded_at = model.faults.nodes_undisturbed_for(sent_at, FORWARDING_MAX);
@@ -145,6 +152,29 @@ impl Occasion {
             }
         }
     }
+}
+
+/// Whether the publisher of `message` has left a QoS 2 exchange with the same packet identifier open, and then got no
+/// session although it asked for its old one.
+fn may_meet_old_identifier(model: &Model<'_>, message: &Publication<'_>) -> bool {
+    let (first, client_id) = (message.first(), message.client_id.unwrap_or_default());
+    let mut is_open = false;
+    let records =
+        model.conns_of(client_id).flat_map(|conn| conn.indexes.iter().map(move |index| (conn, *index)));
+    message.qos == QoS::ExactlyOnce
+        && records.filter(|(_, index)| *index < first.index).any(|(conn, index)| {
+            match &model.record(index).kind {
+                EventKind::Sent { packet: Packet::Publish(publish), .. } => {
+                    is_open |= publish.qos == QoS::ExactlyOnce && publish.id == first.id;
+                }
+                EventKind::Received { packet: Packet::PubComp(ack), .. } => is_open &= ack.id != first.id,
+                _ => {}
+            }
+            is_open
+                && conn.accepted() == Some(index)
+                && !conn.resumed()
+                && conn.connect.is_some_and(|it| !it.2.clean_start)
+        })
 }
 
 /// The time of the last SUBACK among `records`, for `subscriber` or for any client.
@@ -241,6 +271,13 @@ const TWO_SESSIONS: Shortcoming = Shortcoming {
     when: Occasion::Partition,
 };
 
+const OLD_IDENTIFIER: Shortcoming = Shortcoming {
+    what: "a QoS 2 publish is acknowledged and lost if its client has two sessions, and the older one holds its \
+           packet identifier",
+    breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29],
+    when: Occasion::ReusedIdentifier,
+};
+
 const HALVES: Shortcoming = Shortcoming {
     what: "a session stays at both nodes if a link breaks during its migration, and its client receives both \
            queues",
@@ -277,7 +314,17 @@ pub const ALL: [Architecture; 8] = [
     Architecture {
         name: "routes",
         kind: federated(RoutingPolicy::Routes, ForwardPolicy::Durable),
-        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, MOVING, SHARED_REPEATED, TWO_SESSIONS],
+        shortcomings: &[
+            RETAINED,
+            TWICE,
+            LATE,
+            STRANDED,
+            HALVES,
+            MOVING,
+            SHARED_REPEATED,
+            TWO_SESSIONS,
+            OLD_IDENTIFIER,
+        ],
     },
     Architecture {
         name: "routes-refusing",
