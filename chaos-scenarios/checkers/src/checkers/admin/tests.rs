@@ -4,7 +4,7 @@ use crate::checkers::admin::{ADMIN_ANSWERED, ADMIN_EFFECTIVE, LISTING_ACCURATE};
 use crate::checkers::causes::CLOSE_JUSTIFIED;
 use crate::checkers::client::sessions::{SESSION_PRESENT_ACCURATE, SESSION_RESUMED};
 use crate::checkers::client::wills::WILL_SENT;
-use crate::checkers::delivery::NO_SILENT_DROP;
+use crate::checkers::delivery::NO_ACKNOWLEDGED_LOSS;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::messages::MESSAGE_INTEGRITY;
 use crate::checkers::retained::RETAINED_LATEST;
@@ -171,7 +171,7 @@ fn a_skipped_message_may_be_missing_and_must_not_reach_a_later_connection() {
             run.takes(alice, message, 1);
         }
         run.ends();
-        run.holds(&[NO_SILENT_DROP, SESSION_PRESENT_ACCURATE]);
+        run.holds(&[NO_ACKNOWLEDGED_LOSS, SESSION_PRESENT_ACCURATE]);
         assert_eq!(run.violates(ADMIN_EFFECTIVE), is_delivered);
     }
 }

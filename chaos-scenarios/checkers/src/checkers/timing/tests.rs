@@ -399,12 +399,16 @@ fn will_must_not_follow_a_write_from_after_it_was_due() {
 
 #[test]
 fn will_is_superseded_only_by_a_recent_write() {
-    for (written_before_ms, is_violation) in [(1_000, false), (20_000, true)] {
+    let cases = [(100, false, false), (1_000, false, true), (1_000, true, false), (20_000, true, true)];
+    for (written_before_ms, has_fault, is_violation) in cases {
         let (mut run, [_, writer, device], will) = retained_will();
         run.retains(writer, "state");
         run.wait_ms(written_before_ms);
         run.says(device, "reading", QOS1);
         run.closes(device, ClosedBy::Client);
+        if has_fault {
+            run.fault(FaultKind::Isolate { node: NodeId(1) }, 100);
+        }
         let (client_id, topic) = ("device".into(), "state".into());
         emit(&mut run, 2, Event::WillSuperseded { client_id, topic, payload: will.payload(0) });
         assert_eq!(violates(run, &NO_STALE_WILL), is_violation);
