@@ -96,3 +96,8 @@ fn twins_find_a_limit_that_only_the_cluster_has() {
         .map(|seed| compare_twins(architecture, seed, &one_subscription).expect("shards are replicated"));
     assert!(reports.any(|report| report.violation.is_some_and(|text| text.contains("with a single node"))));
 }
+
+#[test]
+fn a_node_that_becomes_a_leader_while_it_stops_loses_no_qos0() {
+    assert_eq!(run("reference/ownership", 26_502_714, false).violation, None);
+}

@@ -257,6 +257,12 @@ impl OwnershipNode {
         match self.choose_successor(group, replica, stop) {
             NextLeaderChoice::Nobody => false,
             NextLeaderChoice::Later => true,
+            // Only a leader that serves can drain QoS 0, and a new one would begin to serve during the transfer.
+            NextLeaderChoice::Member(_)
+                if self.replicas.led_group(group).is_none() && !replica.avoids_leadership() =>
+            {
+                true
+            }
             NextLeaderChoice::Member(_) if !self.replicas.quiesce(group) => true,
             NextLeaderChoice::Member(to) => {
                 stop.asked.entry(group).or_default().push(to);
