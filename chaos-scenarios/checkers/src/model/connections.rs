@@ -358,7 +358,13 @@ fn is_goodbye_heard(
         })
     });
     let in_order = closed > index && by == ClosedBy::Client;
-    in_order && has_arrived && !dismissed && !taken && !faults.may_close(conn, until, None)
+    let accepted_at = conn.connack.map_or(conn.opened_at, |(_, at, _)| at).min(at);
+    in_order
+        && has_arrived
+        && faults.is_up_throughout(conn.node, accepted_at, at)
+        && !dismissed
+        && !taken
+        && !faults.may_close(conn, until, None)
 }
 
 /// Sets `kept_until` of each connection: the time at which its client closed it or opened the next one.

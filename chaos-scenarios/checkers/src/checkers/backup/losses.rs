@@ -3,11 +3,12 @@
 use super::evidence::{BackupHistories, Session};
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
-use crate::model::{DeliveryStatus, Publication, RetainedWrite, SubscribedFilter};
+use crate::model::{DeliveryStatus, Model, Publication, RetainedWrite, SubscribedFilter};
 use broker_core::TopicName;
 use broker_core::event::DropReason;
 use broker_core::limits::Limits;
 use sim::history::{BackupEvent, History, MessageId, Packet, Publish, QoS};
+use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn find(evidence: &BackupHistories<'_, '_>) -> Option<Violation> {
@@ -29,7 +30,8 @@ pub(super) fn expected<'e, 'm, 'a>(
 ) -> impl Iterator<Item = (Vec<&'e Session<'m, 'a>>, MessageId)> {
     let source = evidence.source;
     // A salvage applies entries that no node has applied, so a drop from a full queue has no report.
-    let may_hide_drops = super::salvage_report(source.history).is_some() && has_low_queue_limits(evidence);
+    let is_salvage = super::salvage_report(source.history).is_some();
+    let may_hide_drops = is_salvage && has_low_queue_limits(evidence);
     let all = evidence.sessions.iter().flat_map(move |session| {
         let messages = source.expected.iter().filter(move |expected| {
             let stays_subscribed = source.subs_of(expected.lifetime)[expected.sub].unsubscribing.is_none();
@@ -47,6 +49,10 @@ pub(super) fn expected<'e, 'm, 'a>(
                 (&source.subs_of(expected.lifetime)[expected.sub], source.published[&expected.tag].qos);
             // A member can receive a message through another subscription although its group dropped it.
             if sub.is_shared() && source.reasons(&sub.options.filter, expected.tag).next().is_some() {
+                return None;
+            }
+            let queue = if sub.is_shared() { &sub.options.filter } else { session.lifetime.client_id };
+            if is_salvage && has_dropped_oldest(source, queue) {
                 return None;
             }
             Some((receivers(evidence, session, sub, qos)?, expected.tag))
@@ -91,6 +97,13 @@ fn receivers<'e, 'm, 'a>(
     };
     let members = evidence.members_of(sub);
     (members.iter().all(passes_on) && evidence.source.scenario.acl.is_empty()).then_some(members)
+}
+
+/// Whether the `queue` of a client or a shared subscription has overflowed under `drop_oldest`.
+fn has_dropped_oldest(source: &Model<'_>, queue: &str) -> bool {
+    let own = source.drops.iter().filter(|((whose, _), _)| *whose == Some(queue));
+    source.scenario.has_option(BrokerOption::DropOldest)
+        && own.flat_map(|(_, drops)| drops).any(|(_, reason)| *reason == DropReason::QueueFull)
 }
 
 fn has_low_queue_limits(evidence: &BackupHistories<'_, '_>) -> bool {

@@ -17,6 +17,7 @@ use sim::history::{BackupEvent, ClientIndex, DownReason, EventKind, History, Res
 /// - A salvage without a usable directory, if the directories are damaged or have no log yet.
 /// - A client whose session was replaced by a CONNECT that was unanswered when the backup ended, so that its
 ///   open exchanges never end.
+/// - A salvage may miss queued messages if it reports stale shards, and one of its members has received a snapshot.
 pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
@@ -35,7 +36,8 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
 /// - Shared messages that may wait for an absent member, or may have gone with QoS 2 to a member that is not
 ///   restored. \[MQTT-4.8.2-5\]
 /// - The shards that a salvage reports, and as many items as it reports lost.
-/// - A message that was unacknowledged at a salvage, if the queue limits are lowered.
+/// - A message that was unacknowledged at a salvage, if the queue limits are lowered. With `"drop_oldest"`, a
+///   salvage may lack any message of a queue that has overflowed.
 pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
     number: 74,
     name: "RestoreLosesNothing",

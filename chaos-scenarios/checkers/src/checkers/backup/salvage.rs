@@ -3,6 +3,7 @@
 use crate::checkers::Violation;
 use crate::model::{Model, RecordIndex};
 use broker_core::TopicName;
+use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::ShardMap;
 use sim::history::{EventKind, ReportedLosses};
@@ -83,6 +84,13 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
         matches!(window.kind, FaultKind::SegmentRot { node, .. } if report.directories.contains(node))
             && window.from <= model.at(index)
     });
+    // A snapshot comes without the segments that its leader has deleted since, and a stale replica still names them.
+    let may_name_obsolete_segments = !stale_shards.is_empty()
+        && model.history.events().any(|(at, node, event)| {
+            at <= model.at(index)
+                && report.directories.contains(&node)
+                && matches!(event, Event::StateTaken { .. })
+        });
     let has_served =
         model.conns.values().any(|conn| conn.accepted().is_some_and(|accepted| accepted < index));
     let nodes = &model.scenario.topology.nodes;
@@ -97,7 +105,7 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     let message = if let Some((_, why)) = report.refused.iter().find(|(node, _)| !may_refuse(*node)) {
         format!("the salvage refused an intact directory: {why}")
     } else if (!is_log_damaged && (*is_log_truncated || *records > 0))
-        || (damage.is_none() && !has_rotten_segments && *messages > 0)
+        || (damage.is_none() && !has_rotten_segments && !may_name_obsolete_segments && *messages > 0)
         || (has_all && has_served && (!missing_shards.is_empty() || (!stale_shards.is_empty() && !has_moves)))
     {
         format!("the salvage reported a loss without a cause: {}", report.warnings.join(" "))

@@ -41,7 +41,7 @@ const REFUSALS: [ReasonCodeRule; 9] = [
     (0x87, "an unauthorized will topic, another user's session, or an AUTH timeout", |end| {
         end.has_denied_will() || end.has_foreign_session() || end.has_late_auth()
     }),
-    (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
+    (0x88, "a lost quorum, a stalled disk, a fenced node or constant takeovers", |end| end.cannot_attach()),
     (0x89, "a CONNECT that timed out during a fault, or a new session under memory pressure", |end| {
         end.has_timed_out()
             || (end.cx.is_short_of_memory(end.conn.node, end.period) && end.may_need_new_session())
@@ -508,6 +508,19 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             || (cx.model.faults.is_cluster() && cx.has_lost_data(node, self.period.until))
             || refuses_in_partition(cx, self.lifetime())
             || (cx.is_federated() && self.has_rival())
+            || self.is_overtaken_throughout()
+    }
+
+    /// Whether the handshake timed out while later connections took the session at least once a second.
+    fn is_overtaken_throughout(&self) -> bool {
+        let (model, lifetime) = (self.cx.model, self.lifetime());
+        let accepted = model.namesakes(self.conn).filter_map(|other| Some(model.at(other.accepted()?)));
+        let mut times = Vec::from_iter(accepted.filter(|at| (lifetime.from..=lifetime.until).contains(at)));
+        times.extend([lifetime.from, lifetime.until]);
+        times.sort_unstable();
+        self.has_outlasted_connect_timeout()
+            && times.len() > 2
+            && times.windows(2).all(|pair| pair[1] <= pair[0] + Duration::from_secs(1))
     }
 
     /// Whether the write-ahead log of an unreplicated node can have stalled for so long that the node closes

@@ -57,6 +57,7 @@ pub(super) use full_queues::{is_bridged, may_have_refused, may_refuse_operator};
 /// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
 ///   slack.
 /// - With bridges, the outages of each shard are known only if the other sites are standalone nodes.
+/// - A CONNECT may time out while later ones take its session at least once a second.
 /// - A connection is not checked once it has sent malformed bytes.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,
