@@ -259,7 +259,10 @@ fn op_and_verdict_encodings_are_stable() {
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.session_id, QueuePos(7));
     check_golden_nested("Suspensions", &[("state", suspensions)]);
-    check_golden_nested("Lock", &[("state", BacklogLock { earlier: read_rules(), until: QueuePos(300) })]);
+    check_golden_nested(
+        "Lock",
+        &[("state", BacklogLock { earlier: read_rules(), until: QueuePos(300), is_confirmed: true })],
+    );
     let mut times = WillTimes::default();
     times.on_closed(session.session_id, at, true);
     times.on_alive(GatewayId::default(), at);

@@ -203,6 +203,32 @@ fn a_full_locked_queue_keeps_its_backlog_and_refuses_nobody() {
 }
 
 #[test]
+fn a_rule_for_an_unused_topic_does_not_make_a_full_queue_on_disk_drop() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| {
+            config.limits.queue_messages_max = 200;
+            config.backlog.is_unlimited = false;
+            config.backlog.overflow = Overflow::RefuseIfAllFull;
+        });
+        bed.add_absent_subscriber("logger", "lab/#");
+        let sensor = bed.connect_at(1, clean("sensor"));
+        let is_accepted = |bed: &mut Testbed| {
+            bed.send(sensor, publish("lab/door", &"x".repeat(100), QOS1, 1));
+            bed.advance(TICK);
+            matches!(bed.next(sensor), Some(Packet::PubAck(ack)) if !ack.reason.is_error())
+        };
+        let accepted = (0..300).filter(|_| is_accepted(&mut bed)).count();
+        assert!((1..300).contains(&accepted), "{accepted}");
+
+        set_rules(&mut bed, without_freezer());
+        assert_eq!(locked(&mut bed), ["logger"], "the topics on disk are unknown");
+        assert!(!is_accepted(&mut bed), "{shape:?}");
+        let logger = resume(&mut bed);
+        assert_eq!(bed.drain_payloads(logger).len(), accepted);
+    }
+}
+
+#[test]
 fn only_a_session_of_the_named_owner_is_deleted() {
     let mut bed = Testbed::new(THREE);
     bed.connect_at(1, Connect { user_name: Some("alice".into()), ..durable("logger") });

@@ -19,6 +19,8 @@ pub(in crate::shard) struct BacklogLock {
     pub(in crate::shard) earlier: Option<Rc<ReadRules>>,
     /// The position after the last message that the withdrawal can affect.
     pub(in crate::shard) until: QueuePos,
+    /// Whether a denied message was seen. Otherwise the withdrawal only may affect the messages on disk.
+    pub(in crate::shard) is_confirmed: bool,
 }
 
 /// The ID of the session state that holds the locked messages of `session` while its client is connected. As
@@ -33,11 +35,16 @@ pub(in crate::shard) fn is_side_queue(session_state: SessionId) -> bool {
 }
 
 impl SessionShardStates {
-    /// Whether `session` has queued messages whose read permission has been withdrawn.
+    /// Whether `session` may have queued messages whose read permission has been withdrawn.
     pub(in crate::shard) fn is_locked(&self, session: SessionId) -> bool {
         let Some(lock) = self.locks.get(&session) else { return false };
         self.by_session[&session].queue.base() < lock.until
             || self.get(side_queue_of(session)).is_some_and(|side| side.queue.backlog().0 > 0)
+    }
+
+    /// Like [`Self::is_locked`], but false if only the unknown topics of messages on disk suggest a lock.
+    pub(in crate::shard) fn is_surely_locked(&self, session: SessionId) -> bool {
+        self.locks.get(&session).is_some_and(|lock| lock.is_confirmed) && self.is_locked(session)
     }
 
     /// The side queue of `session`, which is created if necessary.

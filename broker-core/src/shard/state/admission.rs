@@ -150,7 +150,7 @@ impl TopicState {
             EnqueueOutcome::Takes
         } else if is_qos0
             || self.shared.clean_members.contains_key(&recipient.session)
-            || self.session_states.is_locked(recipient.session)
+            || self.session_states.is_surely_locked(recipient.session)
         {
             EnqueueOutcome::Misses
         } else {

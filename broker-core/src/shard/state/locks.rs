@@ -24,6 +24,9 @@ use crate::shard::session_state::locks::{BacklogLock, side_queue_of};
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The positions at the end of a queue in which a change of the rules looks for a denied message in memory.
+const NEWEST_SLOTS: u64 = 256;
+
 /// Returns the current permissions of a client identifier and its user, who may be anonymous, or `None` if the user
 /// cannot log in.
 pub type PermissionLookup<'a> = &'a dyn Fn(&str, Option<&str>) -> Option<Arc<Permissions>>;
@@ -116,22 +119,41 @@ impl TopicState {
             session_state.routes.keys().any(|filter| rules.withdraw(earlier.as_deref(), filter))
         };
         let side_queue = self.session_states.get(side_queue_of(session));
+        // Whether the message in `slot` is denied. `None` if it is on disk.
+        let denies = |rules: &ReadRules, slot| match slot {
+            QueueSlot::Waiting(queued) if queued.group.is_none() && !queued.was_denied() => {
+                self.messages.resident(queued.offset).map(|it| !rules.allow(&it.topic))
+            }
+            _ => Some(false),
+        };
+        let queues = || side_queue.into_iter().chain([session_state]).map(|holder| &holder.queue);
+        // The verdict on the first message that is not known to be allowed.
+        let first_doubt = |rules: &ReadRules| {
+            let slots = queues().flat_map(|queue| queue.scan(queue.base()));
+            slots.map(|(_, slot)| denies(rules, slot)).find(|verdict| *verdict != Some(false))
+        };
         let is_affected = |earlier: &Option<Rc<ReadRules>>| {
-            let Some(rules) = rules.filter(|rules| withdraws(earlier, rules)) else { return false };
-            let queues = side_queue.into_iter().chain([session_state]).map(|holder| &holder.queue);
-            queues.flat_map(|queue| queue.scan(queue.base())).any(|(_, slot)| match slot {
-                QueueSlot::Waiting(queued) if queued.group.is_none() && !queued.was_denied() => {
-                    self.messages.resident(queued.offset).is_none_or(|it| !rules.allow(&it.topic))
-                }
-                _ => false,
+            rules.is_some_and(|rules| withdraws(earlier, rules) && first_doubt(rules).is_some())
+        };
+        let until = session_state.queue.tail();
+        let is_confirmed = || {
+            let mut newest = session_state.queue.scan(QueuePos(until.0.saturating_sub(NEWEST_SLOTS)));
+            rules.is_some_and(|rules| {
+                first_doubt(rules) == Some(Some(true))
+                    || newest.any(|(_, slot)| denies(rules, slot) == Some(true))
             })
         };
         let lock = self.session_states.locks.get(&session).filter(|lock| is_affected(&lock.earlier));
         let lock = match lock {
             Some(lock) if !is_affected(&previous) => Some(lock.clone()),
-            Some(lock) => Some(BacklogLock { until: session_state.queue.tail(), ..lock.clone() }),
-            None => is_affected(&previous)
-                .then(|| BacklogLock { earlier: previous, until: session_state.queue.tail() }),
+            Some(lock) => {
+                Some(BacklogLock { until, is_confirmed: lock.is_confirmed || is_confirmed(), ..lock.clone() })
+            }
+            None => is_affected(&previous).then(|| BacklogLock {
+                earlier: previous.clone(),
+                until,
+                is_confirmed: is_confirmed(),
+            }),
         };
         match lock {
             Some(lock) => drop(self.session_states.locks.insert(session, lock)),
@@ -192,9 +214,8 @@ impl TopicState {
         let queued = queued.expect("the slot holds a message");
         let size = self.messages.size_of(queued.offset);
         self.session_states.side_queue_mut(session).push(queued, size);
-        self.session_states
-            .locks
-            .get_or_insert_with(&session, || BacklogLock { earlier: None, until: position });
+        let new = || BacklogLock { earlier: None, until: position, is_confirmed: true };
+        self.session_states.locks.get_or_insert_with(&session, new).is_confirmed = true;
     }
 
     /// Appends the session's side queue to its queue, followed by the messages from the position `from` on. The

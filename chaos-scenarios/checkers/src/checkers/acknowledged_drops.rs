@@ -5,10 +5,8 @@ use super::causes::is_bridged;
 use super::{Checker, Violation, if_durable};
 use crate::model::{Model, Publication, RecordIndex, SessionLifetime, SubscribedFilter};
 use broker_core::event::DropReason;
-use broker_core::internal::topic::filter_sets::intersect;
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Duration;
 use sim::history::QoS;
-use sim::scenario::{AccessAction, AccessRule};
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, runs outside the simulator, and runs in which `backlog.when_full`
@@ -85,25 +83,13 @@ fn is_taken_by_bridge(model: &Model<'_>, message: &Publication<'_>) -> bool {
         && !drops.any(|(_, drops)| drops.iter().any(|(_, reason)| *reason == DropReason::QueueFull))
 }
 
-/// Whether the queue of `lifetime` may be locked: it ever lacked the permission to read a message that one of its
-/// subscriptions matches, or a later rule denies it any topic of a subscription, which a message on disk could have.
+/// Whether `lifetime` ever lacked the permission to read a message that one of its subscriptions matches.
 pub(super) fn may_be_denied(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> bool {
-    let (subs, lists) = (model.subs_of(lifetime.no), &model.scenario.acl);
     let is_denied = |message: &Publication<'_>| {
-        subs.iter().any(|sub| sub.matches(&message.topic))
+        model.subs_of(lifetime.no).iter().any(|sub| sub.matches(&message.topic))
             && !model.may_always_read(lifetime.client_id, &message.topic)
     };
-    let withdraws = |rule: &AccessRule| {
-        !rule.allow
-            && rule.action == AccessAction::Subscribe
-            && rule
-                .client
-                .is_none_or(|client| model.conns_of(lifetime.client_id).any(|it| it.client == client))
-            && subs.iter().any(|sub| intersect(&rule.filter, sub.filter.as_str()).is_some())
-    };
-    let mut changes = lists.iter().filter(|list| list.from > Instant::ZERO);
-    !lists.is_empty()
-        && (model.published.values().any(is_denied) || changes.any(|list| list.rules.iter().any(withdraws)))
+    !model.scenario.acl.is_empty() && model.published.values().any(is_denied)
 }
 
 /// The name of the queue in which the messages of `sub` wait.
