@@ -212,6 +212,21 @@ fn a_campaign_fails_if_one_subscriber_matches_nothing_or_no_message_is_skipped()
 }
 
 #[test]
+fn a_fault_without_an_effect_is_not_reached() {
+    let sandbox = Sandbox::new();
+    let clients = r#"{ name = "sensor", publish = "lab/t" }, { name = "logger", subscribe = "lab/#" }"#;
+    for (fault, status, expected) in [
+        (r#"kind = "no-ack", client = "sensor""#, 2, "nothing to acknowledge"),
+        (r#"kind = "no-ack", client = "logger""#, 0, "0 violations"),
+        (r#"kind = "partition", groups = [[1, 2, 3]]"#, 2, "one group has all nodes"),
+        (r#"kind = "packet-loss", from = 1, to = 2, percent = 0"#, 2, "raise `percent`"),
+    ] {
+        sandbox.write("a.toml", &format!("nodes = 3\nclient = [{clients}]\nfault = [{{ {fault} }}]"));
+        sandbox.expect("chaos run a.toml --seeds 2", status, &[expected]);
+    }
+}
+
+#[test]
 fn the_limitations_of_routes_excuse_no_loss_long_after_a_subscription() {
     let sandbox = Sandbox::new();
     let scenario = r#"

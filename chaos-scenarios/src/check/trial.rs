@@ -8,7 +8,7 @@ use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
 use chaos_checkers::{coverage_points, losses};
 use serde::{Deserialize, Serialize};
-use sim::history::{AdminEvent, EventKind, History};
+use sim::history::{AdminEvent, EventKind, History, Packet, QoS};
 use sim::scenario::{Fault, FaultKind, OperatorCommand, Scenario};
 use sim::{CoreFactory, RunOptions, RunOutcome, TraceHash};
 use std::collections::{BTreeMap, BTreeSet};
@@ -276,7 +276,7 @@ fn judge_model(family: &ScenarioFamily, model: &Model<'_>, outcome: &RunOutcome)
     }
     if family.must_reach_all() {
         let faults = scenario.faults.iter().filter_map(|fault| {
-            let advice = advice_if_unreached(fault, &outcome.history)?;
+            let advice = advice_if_unreached(fault, scenario, &outcome.history)?;
             Some(format!("reached the fault {} ({}); {advice}", fault.id, fault.kind.keyword()))
         });
         coverage.unreached.extend(faults.chain(idle_subscribers(model)).map(|it| (it, 1)));
@@ -319,39 +319,57 @@ fn idle_subscribers(model: &Model<'_>) -> BTreeSet<String> {
 }
 
 /// Says how to make `fault` happen, if it did not.
-fn advice_if_unreached(fault: &Fault, history: &History) -> Option<&'static str> {
+fn advice_if_unreached(fault: &Fault, scenario: &Scenario, history: &History) -> Option<&'static str> {
     let is_start =
         |kind: &&EventKind| matches!(kind, EventKind::FaultStarted { fault: id } if *id == fault.id);
     let mut later = history.records.iter().map(|record| &record.kind).skip_while(|kind| !is_start(kind));
     if later.next().is_none() {
         return Some("let it begin before the end of `duration`");
     }
-    if let FaultKind::Reset { client } | FaultKind::HalfOpen { client } = fault.kind {
-        let earlier = history.records.iter().map(|record| &record.kind).take_while(|kind| !is_start(kind));
-        let opened = earlier.map(|kind| match kind {
-            EventKind::Opened { client: own, .. } if *own == client => 1,
-            EventKind::Closed { client: own, .. } if *own == client => -1,
-            _ => 0,
-        });
-        return (opened.sum::<i64>() == 0)
-            .then_some("the client had no connection, so let the fault begin at another time");
-    }
-    if let FaultKind::Admin { command: OperatorCommand::Skip(_), .. } = fault.kind {
-        let is_skip =
-            |event: &AdminEvent| matches!(event, AdminEvent::Skipping { fault: id, .. } if *id == fault.id);
-        return (!later.any(|kind| matches!(kind, EventKind::Admin(event) if is_skip(event)))).then_some(
-            "the client was not stuck, so let it close three connections without acknowledging a message",
-        );
-    }
-    let (FaultKind::CrashAtDiskOp { node, .. }
-    | FaultKind::FailSync { node }
-    | FaultKind::FailWrite { node }) = fault.kind
-    else {
-        return None;
+    let (has_effect, advice) = match fault.kind {
+        FaultKind::Reset { client } | FaultKind::HalfOpen { client } => {
+            let earlier =
+                history.records.iter().map(|record| &record.kind).take_while(|kind| !is_start(kind));
+            let opened = earlier.map(|kind| match kind {
+                EventKind::Opened { client: own, .. } if *own == client => 1,
+                EventKind::Closed { client: own, .. } if *own == client => -1,
+                _ => 0,
+            });
+            (opened.sum::<i64>() != 0, "the client had no connection, so let the fault begin at another time")
+        }
+        FaultKind::NoAck { client } | FaultKind::LateAck { client, .. } => {
+            let mut during = later
+                .take_while(|kind| !matches!(kind, EventKind::FaultEnded { fault: id } if *id == fault.id));
+            let needs_ack = |kind: &EventKind| {
+                matches!(kind, EventKind::Received { client: own, packet: Packet::Publish(publish), .. }
+                    if *own == client && publish.qos != QoS::AtMostOnce)
+            };
+            (
+                during.any(needs_ack),
+                "the client had nothing to acknowledge, so let it receive QoS 1 or 2 meanwhile",
+            )
+        }
+        FaultKind::Admin { command: OperatorCommand::Skip(_), .. } => {
+            let is_skip = |event: &AdminEvent| matches!(event, AdminEvent::Skipping { fault: id, .. } if *id == fault.id);
+            (
+                later.any(|kind| matches!(kind, EventKind::Admin(event) if is_skip(event))),
+                "the client was not stuck, so let it close three connections without acknowledging a message",
+            )
+        }
+        FaultKind::CrashAtDiskOp { node, .. }
+        | FaultKind::FailSync { node }
+        | FaultKind::FailWrite { node } => (
+            later.any(|kind| matches!(kind, EventKind::NodeDown { node: down, .. } if *down == node)),
+            "the node did not make that disk call, so let the fault last longer or add traffic",
+        ),
+        FaultKind::Partition { ref groups } => (
+            groups.iter().all(|group| group.len() < scenario.topology.nodes.len()),
+            "one group has all nodes, so divide them",
+        ),
+        FaultKind::PacketLoss { percent, .. } => (percent > 0, "it loses no packet, so raise `percent`"),
+        _ => return None,
     };
-    let has_fired = later.any(|kind| matches!(kind, EventKind::NodeDown { node: down, .. } if *down == node));
-    (!has_fired)
-        .then_some("the node did not make that disk call, so let the fault last longer or add traffic")
+    (!has_effect).then_some(advice)
 }
 
 /// Whether the checker with this number can report work that is merely pending when a run is aborted.
