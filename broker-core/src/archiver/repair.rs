@@ -78,8 +78,8 @@ impl Repair {
         if !round.is_premature {
             cx.findings.compared_at = Some(round.began);
             cx.turn.needs_pass |= cx.findings.awaited.is_some_and(|(_, deadline)| cx.turn.now < deadline);
+            self.deferred.drain(..).for_each(|theirs| file.reconcile_with_member(&theirs));
         }
-        self.deferred.drain(..).for_each(|theirs| file.reconcile_with_member(&theirs));
         file.extend_final_gaps(&self.were_open, &self.answers);
         if file.has_open_gap()
             && file.policy.holders.iter().all(|it| *it == own.0 || self.compared.contains(&NodeId(*it)))
