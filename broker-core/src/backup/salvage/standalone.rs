@@ -56,7 +56,7 @@ pub(super) fn replay(
             _ => runs.push(ContiguousEntries { lost, first: record.lsn, entries: vec![entry] }),
         }
     }
-    let mut orphaned = 0;
+    let (mut orphaned, first_guessed) = (0, state.next_session());
     for run in &runs {
         let until = run.entries.first().map(|entry| entry.at);
         findings.push(describe_gap(
@@ -73,6 +73,13 @@ pub(super) fn replay(
     }
     if !runs.is_empty() {
         findings.push("the messages published after the first lost record are queued again, even if they were delivered".to_owned());
+    }
+    if state.next_session() > first_guessed {
+        findings.push(
+            "a session that began after the first lost record may have the subscriptions of another such \
+             session; check them with `quorate sessions show`"
+                .to_owned(),
+        );
     }
     if orphaned > 0 {
         findings.push(format!(

@@ -130,7 +130,10 @@ fn extra_delivery(
         !publish.retain && message.is_some_and(|it| it.client_id == Some(session.lifetime.client_id));
     let matches = |sub: &SubscribedFilter<'_>| sub.matches(&topic) && !(is_own && sub.options.no_local);
     if !evidence.subs(session.lifetime).any(matches) {
-        return Some("although no subscription matches");
+        // The lost records may have created sessions, so a later SUBSCRIBE can be replayed for another session.
+        let is_guessed = evidence.guarantee.records > 0;
+        let is_wrong = is_judged!(source, "deliveries", is_guessed => "a salvage reported lost records");
+        return is_wrong.then_some("although no subscription matches");
     }
     let message = message?;
     if !is_judged!(evidence.source, "deliveries",

@@ -54,6 +54,7 @@ pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
 /// Exemptions:
 /// - The sessions that `RestoreLosesNothing` exempts, except for altered or invented messages.
 /// - The number and order of the copies of a message that matches several subscriptions of a session.
+/// - A message without a matching subscription, after a salvage that reports lost records.
 /// - The order of a resent message that a full queue may have refused.
 /// - The order of a locked message. The messages that count as possibly sent in a backup precede it.
 /// - The messages that a restore can deliver again, which `docs/guide/backup.md` lists.
