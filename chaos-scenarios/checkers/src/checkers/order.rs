@@ -6,10 +6,11 @@ use crate::model::bridges::BridgeHistory;
 use crate::model::{
     Delivery, DeliveryKind, Model, Publication, RecordIndex, SessionLifetime, SessionStart, SubscribedFilter,
 };
-use broker_core::event::DropReason;
-use sim::history::{ClientIndex, QoS};
+use broker_core::event::{DropReason, Event};
+use sim::history::{ClientIndex, EventKind, QoS};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 /// - Messages that a shared subscription of the session may have matched: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
-/// - A retained message is compared only with messages that were published with RETAIN, because the
+/// - A retained message is compared only with messages that were retained too, because the
 ///   others do not replace it. In the simulator, outside a federation and without a bridge, that does not apply with
 ///   QoS 1 or 2 if the session has subscribed to the topic only once so far.
 /// - A message that was resent after the later one, or last sent on another connection that got no CONNACK:
@@ -31,6 +32,8 @@ use std::collections::BTreeMap;
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
+/// - A QoS 0 message from a publisher's earlier connection, if a leader changed and the subscriber reconnected between
+///   the two deliveries. Only the old leader and the subscriber's gateway knew of the later connection.
 /// - A locked message, if the later one may have been in flight when a connection was lost after the lock.
 ///   Such a message keeps its position, ahead of the locked ones.
 /// - Below feature level 7, a resent message that a full queue may have refused.
@@ -70,7 +73,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             // A retained message that a SUBSCRIBE asked for may be older than live messages
             // published without RETAIN. Compare it only with messages that were published with
             // RETAIN, unless those came through the same subscription.
-            let (key, keys) = match (delivery.retained, message.retain) {
+            let mut drops = model.drops.get(&(None, message.tag)).into_iter().flatten();
+            let is_stored = message.retain && !drops.any(|(_, reason)| *reason == DropReason::RetainedFull);
+            let (key, keys) = match (delivery.retained, is_stored) {
                 (true, _) if precedes_live_messages(model, lifetime, delivery, message) => (all, &[][..]),
                 (true, _) => (retained, &[][..]),
                 (false, true) => (all, &[all, retained][..]),
@@ -95,6 +100,11 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     };
                     let is_judged = is_judged!(model, DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
+                        message.qos == QoS::AtMostOnce
+                            && message.first().conn != later.first().conn
+                            && delivery.conn != other.conn
+                            && has_new_leader(model, other.index..delivery.index)
+                            => "both clients reconnected around a change of leader",
                         message.qos == QoS::AtLeastOnce && !entirely_before(model, message, later)
                             && model.reasons(lifetime.client_id, message.tag).any(|(index, reason)| {
                                 reason == DropReason::QueueFull && index < other.index
@@ -136,6 +146,13 @@ fn order(model: &Model<'_>) -> Option<Violation> {
         }
     }
     None
+}
+
+/// Whether a node became the leader of a shard within `records`.
+fn has_new_leader(model: &Model<'_>, records: Range<RecordIndex>) -> bool {
+    let is_election =
+        |kind: &EventKind| matches!(kind, EventKind::Broker { event: Event::Leading { .. }, .. });
+    model.history.records[records].iter().any(|record| is_election(&record.kind))
 }
 
 /// Whether the retained `message` must precede all later messages of its topic. See `docs/internals/deliver.md`.

@@ -352,9 +352,15 @@ fn is_goodbye_heard(
     // Another connection may have taken the session over while DISCONNECT was on its way.
     let list = conn.client_id().and_then(|client_id| by_client_id.get(client_id)).into_iter().flatten();
     let mut others = list.map(|id| &conns[id]).filter(|other| other.id != conn.id);
+    let is_unanswered_takeover =
+        conn.connack.is_none() && faults.reported_close(conn.id).is_some_and(|it| it.code == TAKEN_OVER);
     let taken = others.any(|other| {
+        // The node can read the CONNECT of a connection that its client has already closed.
+        let was_read_late = is_unanswered_takeover
+            && faults.reported_close(other.id).is_some_and(|close| close.at >= conn.opened_at);
         other.connect.is_some_and(|(sent, sent_at, _)| {
-            sent_at <= until && other.closed.is_none_or(|(closed, _, _)| closed > index || sent > index)
+            sent_at <= until
+                && (was_read_late || other.closed.is_none_or(|(closed, _, _)| closed > index || sent > index))
         })
     });
     let in_order = closed > index && by == ClosedBy::Client;

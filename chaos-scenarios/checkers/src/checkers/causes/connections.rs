@@ -44,6 +44,7 @@ const REFUSALS: [ReasonCodeRule; 9] = [
     (0x88, "a lost quorum, a stalled disk, a fenced node or constant takeovers", |end| end.cannot_attach()),
     (0x89, "a CONNECT that timed out during a fault, or a new session under memory pressure", |end| {
         end.has_timed_out()
+            || end.is_overtaken_throughout()
             || (end.cx.is_short_of_memory(end.conn.node, end.period) && end.may_need_new_session())
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
@@ -511,10 +512,18 @@ impl<'c, 'm, 'a> ConnectionEnd<'c, 'm, 'a> {
             || self.is_overtaken_throughout()
     }
 
-    /// Whether the handshake timed out while later connections took the session at least once a second.
+    /// Whether the handshake timed out while other connections took the session at least once a second.
     fn is_overtaken_throughout(&self) -> bool {
         let (model, lifetime) = (self.cx.model, self.lifetime());
-        let accepted = model.namesakes(self.conn).filter_map(|other| Some(model.at(other.accepted()?)));
+        // A client ignores the CONNACK of a connection that it has abandoned, so the nodes' reports count too.
+        let reported = model.history.records.iter().filter_map(|record| match &record.kind {
+            EventKind::Broker { event: Event::Connected { client_id, .. }, .. } => {
+                (Some(&**client_id) == self.conn.client_id()).then_some(record.at)
+            }
+            _ => None,
+        });
+        let seen = model.namesakes(self.conn).filter_map(|other| Some(model.at(other.accepted()?)));
+        let accepted = seen.chain(reported);
         let mut times = Vec::from_iter(accepted.filter(|at| (lifetime.from..=lifetime.until).contains(at)));
         times.extend([lifetime.from, lifetime.until]);
         times.sort_unstable();

@@ -14,6 +14,7 @@ use sim::scenario::{Architecture, FaultKind};
 /// - The reason code may differ from 0x8E during or just after a fault. It may also differ if the client sent
 ///   DISCONNECT, malformed bytes or a second CONNECT, exceeded the broker's Receive Maximum, or missed its
 ///   keep alive.
+/// - The reason code of a connection that its node had closed before the newer one sent CONNECT.
 /// - A connection that was told to reconnect with 0x89, after a full queue may have refused its publish.
 /// - The broker need not send DISCONNECT in MQTT 3.1.1, or to a client that sent DISCONNECT itself.
 /// - A half-open connection may stay open, and so may any connection in a run that was cut short. `Fencing`
@@ -86,8 +87,10 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         // A cluster node that lost its lease or its link closes its clients for that reason.
         let sooner =
             model.faults.went_down(asked, index) || model.faults.disturbed(model.at(asked), model.at(index));
+        let was_closed = model.faults.reported_close(old.id).is_some_and(|close| close.at < model.at(asked));
         let is_other = dismissed.reason != TAKEN_OVER && old.is_v5();
         let is_judged = is_judged!(model, "reason codes of takeovers",
+            is_other && was_closed => "the node had closed the connection before",
             is_other && sooner => "a node or link had a fault",
             is_other && (old.left.is_some() || !behaved(model, old)) => "the client left or misbehaved",
             dismissed.reason == SERVER_BUSY && old.indexes.iter().any(|sent| may_have_refused(model, *sent, index))

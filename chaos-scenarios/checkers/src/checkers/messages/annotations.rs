@@ -36,6 +36,7 @@ pub(in crate::checkers) const ARRIVAL_TIME: Checker = Checker {
 /// - Runs without `annotate-messages`, runs that may lose acknowledged data, and federated architectures.
 /// - A message that nobody received and the broker did not acknowledge, because it may not have arrived.
 /// - Will messages, shared subscriptions, and subscriptions with No Local.
+/// - A client's own message, if one of its subscriptions with No Local matches.
 /// - A message that may have expired, or has a recorded drop reason.
 /// - A message that may have been sent on a connection that ended, because QoS 0 is never resent.
 /// - A session that is not connected and idle at the end.
@@ -213,6 +214,9 @@ fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
             let qos = matching.filter_map(|sub| model.surely(session.no, sub, sent, *accepted)).max()?;
             let is_due = qos.min(message.qos) == QoS::AtMostOnce && is_judged!(model, "QoS 0 messages",
                 left_at.is_none_or(|at| model.at(sent) < at) => "the session may not have been absent",
+                message.client_id == Some(session.client_id)
+                    && subs.iter().any(|sub| sub.options.no_local && sub.matches(&message.topic))
+                    => "a subscription with No Local matches",
                 !session.at_rest => crate::checkers::NOT_AT_REST,
                 model.may_have_expired(message, model.faults.last_at)
                     || model.was_dropped_while_alive(session, *tag) => "the message may have been dropped",
@@ -259,10 +263,13 @@ fn left_at(model: &Model<'_>, session: &SessionLifetime<'_>) -> Option<Instant> 
     // An unanswered CONNECT in between may have been sent a part of the queue.
     let (all, previous) = (&model.by_client_id[session.client_id], &model.conns[&last_two[0]]);
     let read_at = |conn: &ConnId| model.faults.socket(&model.conns[conn])?.first_read_at();
-    let mut earlier = all.iter().rev().skip(2);
-    let is_direct = all.ends_with(last_two) && earlier.all(|conn| read_at(conn) <= read_at(&previous.id));
     let detached_at = previous.detached_at(&model.faults, Instant::ZERO);
-    detached_at.or_else(|| previous.settled_at(&model.faults)).filter(|_| is_direct)
+    let left_at = detached_at.or_else(|| previous.settled_at(&model.faults))?;
+    let had_ended = |conn: &ConnId| {
+        read_at(conn) <= read_at(&previous.id)
+            && model.faults.reported_close(*conn).is_none_or(|close| close.at <= left_at)
+    };
+    (all.ends_with(last_two) && all.iter().rev().skip(2).all(had_ended)).then_some(left_at)
 }
 
 #[cfg(test)]
