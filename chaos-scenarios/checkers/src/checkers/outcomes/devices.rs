@@ -157,7 +157,11 @@ fn add_views(
         let Some(mapped) = topic_at(site).filter(|it| is_listener(model, lifetime, subs, it)) else {
             continue;
         };
-        let last = deliveries.iter().rfind(|delivery| delivery.publish.topic == mapped.as_str());
+        // A publish without RETAIN on the same topic states nothing about the device.
+        let states = deliveries.iter().filter(|it| it.publish.topic == mapped.as_str());
+        let last = states
+            .rev()
+            .find(|it| it.tag.and_then(|tag| model.published.get(&tag)).is_none_or(|it| it.retain));
         devices.show(topic, &format!("'{}'", lifetime.client_id), is_online(last.and_then(|it| it.tag)));
     }
 }
