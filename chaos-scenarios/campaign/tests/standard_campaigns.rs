@@ -7,13 +7,14 @@
 //! Each checker must also have judged enough cases of each kind.
 
 use chaos_scenarios::check::architectures;
+use chaos_scenarios::check::coverage_points::markers;
 use chaos_scenarios::check::trial::{TrialOutcome, TrialResult};
 use chaos_scenarios::check::{cases, coverage_points, pairs};
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, PlannedRun, Summary};
 use chaos_scenarios::run::mutation;
 use quorate_testbed::length::{is_full, short_or_full};
-use sim::scenario::FaultKind;
+use sim::scenario::{Architecture, FaultKind};
 use std::fs;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
@@ -25,7 +26,8 @@ fn single_node() {
     let tasks = campaign::tasks(0, short_or_full(1_850, 2_000), None);
     let summary = run("single node", &tasks);
     if is_full() {
-        assert_reach(&summary, |_| true);
+        // `archived_readings` runs a single node with an archive.
+        assert_reach(&summary, |name| !name.contains("archive"));
     }
 }
 
@@ -86,7 +88,16 @@ fn recorded_readings() {
 #[test]
 fn archived_readings() {
     let family = families::find("archived-readings").expect("the family exists");
-    run("archived readings", &campaign::tasks(0, short_or_full(500, 2_000), Some(family)));
+    let tasks = campaign::tasks(0, short_or_full(500, 2_000), Some(family));
+    let (single, cluster): (Vec<_>, Vec<_>) =
+        tasks.into_iter().partition(|task| family.scenario(task.seed).topology.nodes.len() == 1);
+    run("archived readings", &cluster);
+    let summary = run("archive of a single node", &single);
+    if is_full() {
+        let points = coverage_points::names().chain(markers::names(Architecture::Centralized));
+        let points: Vec<&str> = points.filter(|name| name.contains("archive")).collect();
+        assert_reach(&summary, |name| points.contains(&name));
+    }
 }
 
 #[test]
