@@ -8,7 +8,7 @@ use crate::model::availability::{Availability, LEASE, before};
 use crate::model::{Conn, DeliveryKind, Model, Publication, RecordIndex, RetainedWrite, held_until};
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{EventKind, MessageId};
+use sim::history::{EventKind, MessageId, QoS};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
@@ -110,8 +110,11 @@ fn overwrites(
                     || (write.surely_done(sub.requested) && !sub.options.retain_as_published)
             }),
             false => {
-                let mut earlier = deliveries.iter().take_while(|one| one.index < copy.index);
-                write.tag.is_some() && earlier.any(|one| one.tag == write.tag)
+                // QoS 0 can pass a will message that was published before, and still waits in the queue.
+                let is_queued = copy.publish.qos != QoS::AtMostOnce && published_at < model.at(write.first());
+                let earlier = deliveries.iter().take_while(|one| one.index < copy.index);
+                let mut ordered = earlier.filter(|one| !is_queued || one.publish.qos != QoS::AtMostOnce);
+                write.tag.is_some() && ordered.any(|one| one.tag == write.tag)
             }
         };
         let newer = rival_writes(model, will).find(|write| {
