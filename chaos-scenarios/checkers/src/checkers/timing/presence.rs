@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 /// - Runs outside the simulator, the federated architectures, and runs that may lose acknowledged data.
 /// - A will message may overwrite a retained message from its own client identifier, or one that was sent
 ///   shortly after the will message was due: within 0.25 s plus a response time and the clock error.
+/// - A newer message that arrives with QoS 0 may pass a will message that was published before it, and is still queued.
 /// - Delayed will messages on a single node, because a crash may extend the delay.
 /// - Will messages with a slow, paused or cut node or link between the loss of their connection and their
 ///   first delivery, because that can delay the report of the loss. Crashes, stops and isolation for more
