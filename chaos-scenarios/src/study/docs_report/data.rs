@@ -27,7 +27,8 @@ pub(super) const EXPERIMENTS: [&str; 10] = [
     "locality",
 ];
 const REAL_CSV_FILES: [&str; 4] = ["validation", "real-profiles", "real-balancing", "real-central"];
-const JSON_FILES: [&str; 7] = ["capacity", "campus", "security", "lab", "balance", "restore", "timeline"];
+const JSON_FILES: [&str; 8] =
+    ["capacity", "campus", "security", "lab", "balance", "restore", "timeline", "misuse"];
 
 /// The rows of each file.
 pub(super) struct StudyData(pub(super) BTreeMap<&'static str, Vec<Value>>);
@@ -43,7 +44,6 @@ impl StudyData {
             files.insert(name, runs::parse(&text).map_err(|error| format!("{name}.csv: {error}"))?);
         }
         files.get_mut("scaling").into_iter().try_for_each(|rows| add_speedups(rows))?;
-        files.insert("misuse", misuse(&read(&root.join("docs/reference/performance.md"))?));
         Ok(StudyData(files))
     }
 
@@ -111,19 +111,6 @@ fn add_speedups(rows: &mut [Value]) -> Result<(), String> {
             json!((100.0 - 100.0 * capacity(row)? / local_capacity(&row["architecture"])?).round());
     }
     Ok(())
-}
-
-/// The rows of the table of `ci/misuse` in `page`. The words of a `kind` are joined with hyphens.
-fn misuse(page: &str) -> Vec<Value> {
-    let table = page.lines().skip_while(|line| !line.starts_with("| misuse |")).skip(2);
-    let row = |line: &str| {
-        let (kind, cells) = line.strip_prefix("| ")?.split_once(" |")?;
-        let numbers: Vec<f64> = cells.split(['|', ',']).map_while(|cell| cell.trim().parse().ok()).collect();
-        let [count, _, p99_ms, memory_mib] = numbers[..] else { return None };
-        let kind = kind.replace(',', "").replace(' ', "-");
-        Some(json!({ "kind": kind, "count": count, "p99_ms": p99_ms, "memory_mib": memory_mib }))
-    };
-    table.map_while(row).collect()
 }
 
 /// The metric or the numeric field `name` of `row`. A name in `_s` also finds one in `_ms`.

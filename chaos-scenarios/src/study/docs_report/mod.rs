@@ -1,6 +1,7 @@
 //! `chaos study`: regenerates the data in `docs/report`, and the charts, tables and numbers that show it.
 //!
 //! Its inputs from real machines are `validation.csv` and the files `real-*`, which `ci/study` measures.
+//! `misuse.json` is copied by hand from the table that `ci/misuse` prints.
 
 mod balance;
 mod calibration;

@@ -12,15 +12,15 @@ Counts the instructions, allocations and I/O per delivered message.
 Usage: ci/count [--check]
 
 Runs the core without sockets under valgrind, so every run gives the same numbers.
-Prints the Markdown tables for docs/reference/performance.md.
+Prints the Markdown tables for ci/counts.md.
 
-  --check   fail if the instructions exceed the figures in docs/reference/performance.md by
-            more than 10 %, if a batched durable message on three nodes exceeds its budget
-            of instructions or allocations, if sparse traffic exceeds its budget of fsyncs,
-            or if the instructions of a function grow faster than the load
+  --check   fail if the instructions exceed the figures in ci/counts.md by more than 10 %,
+            if a batched durable message on three nodes exceeds its budget of instructions
+            or allocations, if sparse traffic exceeds its budget of fsyncs, or if the
+            instructions of a function grow faster than the load
             (`chaos check instructions/ARCHITECTURE`)";
 
-const PAGE: &str = "docs/reference/performance.md";
+const PAGE: &str = "ci/counts.md";
 
 /// A traffic pattern of the `load` example.
 struct TrafficPattern {

@@ -1,4 +1,10 @@
 //! Compares the cost per message and per idle connection of Quorate and other brokers.
+//!
+//! Publishers saturate the broker with batches of 4, and at most 400 deliveries are outstanding for each
+//! subscriber. TLS is version 1.3, with AES-256 and full handshakes with ECDSA P-256.
+//!
+//! System calls are counted in one further run under `strace`. `--write` omits that run, because the manual
+//! shows only the first table.
 
 use super::brokers::BrokerKind;
 use super::fixed_load::{FixedLoad, LoadCase};
@@ -46,8 +52,13 @@ struct IdleCost {
     bytes: Vec<f64>,
 }
 
-/// Runs every workload on every broker in turn, and returns Markdown tables.
-pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, Failure> {
+/// Runs every workload on every broker in turn, and returns a Markdown table. With `count_syscalls`, a table
+/// of system calls follows.
+pub(super) fn run(
+    options: &Options,
+    runtime: &LocalRuntime,
+    count_syscalls: bool,
+) -> Result<String, Failure> {
     let (mut kinds, mut missing) = (Vec::new(), Vec::new());
     for kind in BrokerKind::ALL {
         let is_selected = options.selects(kind.name());
@@ -80,11 +91,13 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
             idle.bytes.push(bytes);
         }
     }
-    for cost in &mut costs {
-        cost.syscalls = syscalls(runtime, cost)?;
-    }
-    if costs.iter().any(|cost| cost.syscalls.is_none()) {
-        missing.push("strace");
+    if count_syscalls {
+        for cost in &mut costs {
+            cost.syscalls = syscalls(runtime, cost)?;
+        }
+        if costs.iter().any(|cost| cost.syscalls.is_none()) {
+            missing.push("strace");
+        }
     }
     Ok(markdown(options, &ComparisonResults { costs, idle, missing }))
 }
@@ -147,16 +160,18 @@ fn action(cost: &WorkloadCost) -> String {
 fn markdown(options: &Options, results: &ComparisonResults) -> String {
     let Options { rounds, deliveries, idle, .. } = options;
     let mut out = generated_by(&format!("bench --rounds {rounds} --deliveries {deliveries}"));
-    out += &table(results, "broker CPU per delivery, µs", |cost| Some(median_and_range(&cost.cpu_us, 1.0)));
+    out += &table(results, "CPU per delivery, µs", |cost| Some(median_and_range(&cost.cpu_us, 1.0)));
+    out += &row("CPU per connect, µs", results.idle.iter().map(|idle| median_and_range(&idle.cpu_us, 1.0)));
+    out += &row(
+        &format!("memory per connection, of {idle}, KiB"),
+        results.idle.iter().map(|idle| median_and_range(&idle.bytes, 1024.0)),
+    );
     if results.costs.iter().any(|cost| cost.syscalls.is_some()) {
+        out += "\n";
         out += &table(results, "system calls per delivery", |cost| {
             cost.syscalls.map(|syscalls| format!("{syscalls:.2}"))
         });
     }
-    out += &broker_header(&format!("per idle connection, of {idle}"), results);
-    out += &row("CPU to connect, µs", results.idle.iter().map(|idle| median_and_range(&idle.cpu_us, 1.0)));
-    out +=
-        &row("resident memory, KiB", results.idle.iter().map(|idle| median_and_range(&idle.bytes, 1024.0)));
     if !results.missing.is_empty() {
         out += &format!("\nSkipped because not installed on the `PATH`: {}.\n", results.missing.join(", "));
     }
@@ -170,7 +185,7 @@ fn table(results: &ComparisonResults, title: &str, cell: impl Fn(&WorkloadCost) 
         let costs = results.costs.iter().filter(|cost| cost.case == case);
         out += &row(&case.name(), costs.map(|cost| cell(cost).unwrap_or_else(|| "–".to_owned())));
     }
-    out + "\n"
+    out
 }
 
 fn broker_header(title: &str, results: &ComparisonResults) -> String {

@@ -1,4 +1,7 @@
 //! Measures the time and memory of `quorate export` on generated databases and archives.
+//!
+//! The archives have the reference sensor's payload, and are exported with `--all-fields`. In the recorder's
+//! database, 100 sensors publish every 5 s.
 
 use super::brokers::{quorate, temp_dir};
 use super::{MIB, Options, failed};

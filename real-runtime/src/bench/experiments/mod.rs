@@ -81,7 +81,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
         Args { cores: true, .. } => cores::run(options),
         Args { members: true, .. } => members::run(options, &runtime),
         Args { architectures: true, .. } => architectures::run(options, &runtime),
-        _ => comparison::run(options, &runtime),
+        _ => comparison::run(options, &runtime, args.write.is_none()),
     }?;
     writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
     args.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))

@@ -4,6 +4,29 @@
 //! The [clients] of the [roster] record a [history], which the [judge] checks. This file schedules the
 //! phases, and [faults] injects their faults. Each phase lasts until nothing is outstanding. After a timeout,
 //! the run records the findings and continues, so that one run shows the losses of all phases.
+//!
+//! The run needs Linux and `cc`. A result that is still wrong after 60 s counts as `missing`. A failed run lists
+//! its findings by kind and subscriber, and names a directory with all findings and the logs of nodes and clients.
+//!
+//! `--lab-json` first runs the logins and the kill on another cluster with the *basic workload*, which the study
+//! simulates: plain devices, the dashboards, one logger and the workers.
+//!
+//! # Phases
+//!
+//! | phase | fault |
+//! |---|---|
+//! | `kill -9` | The node that runs the bridge is killed, for at least 15 s. |
+//! | hung disk | Node 2's fsyncs hang, for at least 15 s. |
+//! | frozen node | All clients return to their first nodes. Then the node that runs the bridge gets SIGSTOP. SIGCONT follows after at least 15 s, once its clients have left. |
+//! | rolling restart | Each node gets SIGTERM as soon as the previous one is ready, so a device moves up to three times. |
+//! | power cut | All three nodes are killed at once, and start 3 s later. The host keeps their unsynced writes; `ci/power-cuts` and the simulator lose those. |
+//! | retained state | The sleeping devices stay awake. Then a new client at each of the four nodes reads all retained messages. |
+//!
+//! Before the kill, the freeze and the power cut, a client at the second site repeats the `online` of the devices
+//! that will die. The bridge then fetches these old copies after its failover, as it would from mosquitto.
+//!
+//! After the power cut, the time until a device publishes again includes the 3 s without power and the
+//! verification of every password.
 
 mod accounts;
 mod clients;

@@ -1,4 +1,30 @@
 //! The clients of the lab: their roles, their nodes and their subscriptions.
+//!
+//! Every client uses TLS, MQTT 3.1.1 and its own Argon2id password, under access rules. With 3,000 devices, the
+//! full workload is:
+//!
+//! - A bridge with MQTT 3.1.1 carries all topics in both directions. Both sites queue QoS 0 and publish presence
+//!   events. Silence rules watch up to 90 devices.
+//! - 3,000 devices, half of them durable, publish a retained `online` and a reading after each connect, and a
+//!   retained reading every 5 s. Their will is a retained `offline`. At each fault, up to 1 % close their
+//!   sockets without DISCONNECT and do not return, a third of them at each node.
+//! - 50 clean dashboards subscribe to the presence of all devices, and to the readings of 60.
+//! - Each site has a durable logger for everything, and a subscriber to its presence events and alerts.
+//! - Four groups share all readings: 3 durable workers with QoS 1, and one group for each QoS. Each of the latter
+//!   has a durable member for each node, and with QoS 1 and 2 also 3 clean members with random identifiers.
+//! - Those durable members, and a QoS 0 recorder for each node, fail with their node and return with it.
+//!
+//! | devices | behaviour |
+//! |---:|---|
+//! | 20 % | stay connected and publish with QoS 1, as the others do unless noted |
+//! | 15 %, 20 % | publish their readings with QoS 0, and with QoS 2 |
+//! | 25 % | pause for 1.5 s in each TLS handshake after their first |
+//! | 10 % | have a random identifier on each connection |
+//! | 5 % | sleep for three intervals after each reading, without closing the connection, and subscribe to a device of the second site |
+//! | 5 % | are at the second site |
+//!
+//! Clients first log in 12 at a time. After a lost connection they try the next node at once, with a full TLS
+//! handshake, and pause for 250 ms after a failed attempt. They leave a node that ignores a PINGREQ for 10 s.
 
 use broker_core::codec::QoS;
 use std::fmt;

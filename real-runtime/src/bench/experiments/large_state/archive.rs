@@ -1,5 +1,12 @@
 //! Measures the archive of a default cluster: its queries on a year of 100 sensors, their effect on a publisher,
 //! and the cost of a reading.
+//!
+//! Two queries alternate at one node without a pause: the export of one sensor's day with all fields, and the
+//! plot of that sensor's year. The files are in the page cache. Each query first commits a barrier in every
+//! shard. A smaller archive answers more queries in the same time, so it can delay the publisher more.
+//!
+//! For the cost of a reading, 100 sensors each send five a second. A payload has about 100 bytes, and no other
+//! client subscribes. The figures include the nodes' idle work.
 
 use super::latency_probe::LatencyProbe;
 use super::{comma_list, latency, mib};

@@ -1,5 +1,8 @@
 //! Measures a backup and a restore of a large state: time, file size, peak memory, and the latency of a
 //! client of the cluster that is being backed up.
+//!
+//! The state is that of `--held`. The backup is written to the nodes' disk and restored into as many new nodes,
+//! and the totals are compared.
 
 use super::fill::fill;
 use super::latency_probe::LatencyProbe;

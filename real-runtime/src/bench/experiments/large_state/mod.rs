@@ -1,6 +1,9 @@
 //! Measures a broker with a large state: retained messages, queues of offline clients, and wildcard
 //! subscriptions. Reports the CPU time per publish, memory and disk usage, client latency during a
 //! snapshot, and restart time.
+//!
+//! `--held N` stores N retained messages, as many queued ones (1,000 for each offline client), and one wildcard
+//! subscription for every 20. The measuring client's publishes are durable. A restart ends at the first PUBACK.
 
 pub(super) mod archive;
 pub(super) mod backlog;

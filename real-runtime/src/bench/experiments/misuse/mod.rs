@@ -1,5 +1,8 @@
 //! Measures the impact of misbehaving clients on a broker: the latency of a well-behaved client
 //! (the bystander), and the broker's memory usage.
+//!
+//! `docs/report/misuse.json` holds the results for the report. To update it, copy the rows of the table. In a
+//! `kind`, omit the commas and join the words with hyphens.
 
 mod clients;
 

@@ -1,4 +1,8 @@
 //! The cost of a delivery to a durable session in one node, three nodes, RabbitMQ, NATS and mosquitto.
+//!
+//! Messages have QoS 1, subscribers stay connected, and clients are spread over the nodes. A sensor has one
+//! message in flight, and any other publisher 16, except at the fixed rate. Latency runs from publish to
+//! delivery, so it is mostly queueing in the saturated workloads.
 
 use super::peers::{self, NATS, RABBITMQ};
 use super::{Testbed, durable_pairs, samples};

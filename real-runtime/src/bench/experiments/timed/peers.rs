@@ -1,4 +1,10 @@
 //! Adds the third-party brokers that are installed, and that `--only` selects, to a testbed.
+//!
+//! | peer | package | settings | acknowledges a message |
+//! | --- | --- | --- | --- |
+//! | RabbitMQ | conda-forge's `rabbitmq-server` | quorum queues, whose replicas `bench` counts; 1,024 messages in flight; one unpinned scheduler for each node, without busy waiting | after fsync on a majority |
+//! | NATS | Debian's `nats-server` | JetStream, `stream_replicas: 3`; 1,024 in flight; redelivery after 5 s | before fsync |
+//! | mosquitto | Debian's `mosquitto` | `set_tcp_nodelay`; 256 in flight; no logging or persistence | from memory |
 
 use super::{Testbed, interrupted, nats, rabbitmq};
 use crate::experiments::brokers::{BrokerKind, find_on_path};

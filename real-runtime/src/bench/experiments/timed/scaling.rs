@@ -1,4 +1,9 @@
 //! Throughput against the number of nodes. A CPU quota for each node lets one host run them all.
+//!
+//! A cgroup limits each node to a tenth of a core (2 ms in 20 ms), with `net.io_threads_max = 0`. Each pair of
+//! clients has one QoS 1 message in flight. A single node does not replicate, so the step to three nodes gains
+//! less than the step to nine. The nodes share one disk, and the quota's pauses affect batching, so separate
+//! machines may scale differently.
 
 use super::{Testbed, durable_pairs, samples};
 use crate::experiments::{Options, generated_by};

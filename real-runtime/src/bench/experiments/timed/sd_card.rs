@@ -1,5 +1,20 @@
 //! Measures acknowledgement times on modelled SD cards, and records the background work that competes
 //! with them.
+//!
+//! Each node, also of the peers, keeps its data on its own card: ext4 on a loop device, which this process
+//! serves through FUSE. The card has one queue. It reads and writes 10 MB/s, and flushes its cache in 3 ms. A
+//! sync needs one flush, or two if it commits ext4's journal. The model has no pauses for garbage collection,
+//! which real cards have. Use an idle host, because each request to a card also waits for a core.
+//!
+//! Each Quorate node takes one backup onto its own card, and the peers take none. Snapshots and scrubs keep
+//! their default schedule. The table has a row for each run, and these columns:
+//!
+//! | column | content |
+//! |---|---|
+//! | PUBACK (p99, max) | the time from a reading's scheduled time to its acknowledgement |
+//! | snapshots, backups | the number that each Quorate node completed during the run |
+//! | read | each node's reads past the page cache. In Quorate, these are the scrub's |
+//! | written, flushes | each card's other requests, including those for ext4's metadata |
 
 use super::Testbed;
 use crate::experiments::brokers::{Brokers, commands};

@@ -5,6 +5,41 @@
 //!
 //! The [clients] and the [monitor] record a [history], which the [judge] checks. This file schedules the
 //! phases, and [faults] has their steps. A failed step is a finding, and the run continues.
+//!
+//! The run needs Linux and Debian's package `faketime`. If it has findings, it lists them at the end, keeps the
+//! logs, and exits with 1.
+//!
+//! Each node has a sensor, a logger, and a probe that connects every 2 s. Each day, the first node takes a backup,
+//! and nine new devices appear once. Each of them publishes on new topics, and leaves a session and a retained
+//! message behind.
+//!
+//! # Phases
+//!
+//! | days | phase | expected |
+//! |---|---|---|
+//! | 0 to 30 | No fault occurs. | No alert fires. |
+//! | 30 to 60 | The certificates expire, and are then renewed. | `certificate_expires` warns in advance. The nodes are not ready after the expiry, and load the new files by themselves. |
+//! | 60 to 120 | A subscriber is absent until its queue overflows, under `when_full = "drop_newest"`. | `queue_nearly_full` and `messages_dropped` fire. The subscriber gets every reading that had room. |
+//! | 120 to 150 | All nodes are down. One boots with its clock a month ahead. | `clock_differs` and `backup_overdue` fire. Sessions and commands with an expiry of 45 days survive, and those with one day do not. |
+//! | 150 to 180 | All nodes are down. One boots with the time of the power cut. | The same holds, but an expired session may survive. |
+//! | 180 | A bit flips in the snapshot or log of a running node. | `log_damaged` fires and ends, and the node survives a restart. |
+//! | 180 | A machine is replaced with `quorate join --replace`. | `node_down` fires and ends, and another member is safe to stop. |
+//! | 180 | A member with `recovery.rejoin` starts on an empty disk. | The same holds. |
+//! | 180 to 365 | No fault occurs, and no node restarts. | No alert fires. Memory and disk level off. |
+//!
+//! # The short run
+//!
+//! `ci/full` runs `bench --year short`, which takes about three minutes. Its date advances by 10 or 20 days at a
+//! time, and its queues hold 360 messages. It renews the certificates in time, and omits the second power cut and
+//! the empty disk. Because it shares its host with other tests, it tolerates the reports of slow disks and links.
+//!
+//! # Limits
+//!
+//! - Only the wall clocks are shifted. A running node measures ages with its monotonic clock, so the state of the
+//!   daily devices expires after three real seconds.
+//! - The run has a year's dates, but not a year's traffic, so it misses a leak of a few bytes for each message.
+//!   `bench --backlog` measures a queue of millions.
+//! - A power cut is `kill -9`, so unsynced writes survive. The simulator loses them.
 
 mod calendar;
 mod clients;

@@ -1,4 +1,7 @@
 //! The three machines of the year. They run the output of `quorate prepare`, with small limits.
+//!
+//! They have TLS and a password. The limits are 128 MiB of memory, 1,000 sessions, 1,000 retained messages, 3,600
+//! messages in a queue, and a snapshot for each MiB of log.
 
 use super::calendar::{DAY_S, SimulatedCalendar};
 use super::history::NODES;

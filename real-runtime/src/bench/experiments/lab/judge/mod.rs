@@ -3,6 +3,26 @@
 //! [`outstanding`] lists the acknowledgements, deliveries and device states that are missing but may still
 //! arrive. The outcome [ledger] decides the last two. [`violations`] lists the violated requirements that no
 //! later event can repair.
+//!
+//! # Requirements
+//!
+//! The run fails unless all of these hold. The outcome ledger decides the first three, after each phase and while
+//! a single node is killed, hung or frozen:
+//!
+//! - An acknowledged message reaches each session and group that it is owed to, at both sites. QoS 0 counts as
+//!   acknowledged once any subscriber has it. It is owed unless it was published before a subscriber's or the
+//!   bridge's connection broke, or within 1.5 s after that. The same holds for QoS 2 in a group whose clean
+//!   member ends. For a killed or frozen node, that time counts from the fault.
+//! - Each dead device is shown as offline, and each connected one as online: at the loggers, the dashboards and
+//!   in `$SYS`, and at the end in the retained messages and by the silence alerts.
+//! - Each device that keeps trying is connected.
+//! - The loggers receive QoS 1 and 2 in order, a dashboard sees no gap, and nobody is left with an outdated
+//!   reading. No silence alert fires for a device that publishes.
+//! - No durable session is lost, and no client of a healthy node is disconnected.
+//! - No publish waits more than 10 s (`--deadline`) for its acknowledgement. For a moved device that counts from
+//!   the fault; from leaving a frozen node; and after the power cut from its login, because the
+//!   shared password cache is then empty.
+//! - `quorate health` reports the hung disk.
 
 mod findings;
 mod ledger;

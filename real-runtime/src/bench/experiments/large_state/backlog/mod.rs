@@ -1,5 +1,14 @@
 //! Measures a long queue for one offline subscriber: fills it, kills and restarts every node, and drains it.
 //! New devices must be served meanwhile.
+//!
+//! Four publishers, with 512 QoS 1 messages in flight each, send to 1,000 topics with 50 shard keys. Every
+//! reading must arrive intact, and in order for its topic. During the fill and the drain, up to five new devices
+//! a second connect, subscribe and publish, and none may be refused. The run also fails if a node's peak memory
+//! exceeds `--memory-max-mib`. `TMPDIR` holds the data, and must not be a tmpfs.
+//!
+//! The growth per message includes buffers of fixed size, so it falls with a longer queue. The page cache is not
+//! counted, and stays warm. The peak includes the restart, in which a node also holds its snapshot and the later
+//! log in memory.
 
 mod newcomers;
 mod readings;

@@ -1,4 +1,8 @@
 //! Measures a reconnect storm: many devices resume their durable sessions on three nodes at once.
+//!
+//! Each device has one subscription. It must resume its session and then receive a message, and retries after a
+//! second if it is refused or disconnected. The time ends at the last CONNACK, and CPU time counts until the
+//! nodes are idle. The growth of memory is that since startup, divided by all devices.
 
 pub(crate) mod devices;
 

@@ -1,4 +1,18 @@
 //! Judges the history of a year. Each function returns its findings as sentences.
+//!
+//! # Requirements
+//!
+//! The run reads each node's `/metrics` every second. The status is *green* if all nodes answer, are ready, and
+//! have no alert.
+//!
+//! - The outcome ledger holds: each acknowledged reading arrives, unless its queue was full. In that case,
+//!   `messages_dropped` must be active within 20 s.
+//! - The status is never green for 20 s while a node fails to accept clients, acknowledge or deliver.
+//! - The phases without faults have no alert.
+//! - In the last phase, the lowest usage of the last quarter may exceed the highest of the second quarter by at
+//!   most 2 MiB of memory and 1 MiB of disk on each node, and by 60 sessions and retained messages in all.
+//!
+//! Invariant 96 compares harm and status in simulated clusters.
 
 #[cfg(test)]
 mod tests;
