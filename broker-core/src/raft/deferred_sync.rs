@@ -81,7 +81,8 @@ impl RaftGroup {
         let (awaited, committed) = (self.last_awaited(), self.raw.raft.raft_log.committed);
         let leader = &mut self.syncs.leader;
         leader.deadline.take_if(|(index, _)| *index <= committed);
-        if awaited > committed && !leader.deferring.is_empty() && !leader.chosen.is_empty() {
+        let has_standby = leader.held.is_some() || !leader.deferring.is_empty();
+        if awaited > committed && has_standby && !leader.chosen.is_empty() {
             leader.deadline.get_or_insert((awaited, now + STANDBY_DELAY));
         }
     }
@@ -156,7 +157,7 @@ impl RaftGroup {
             && !self.unsynced.iter().any(|step| step.reconfigures)
     }
 
-    fn may_follower_defer(&self, follower: NodeId) -> bool {
+    pub(super) fn may_follower_defer(&self, follower: NodeId) -> bool {
         let Some(progress) = self.replicating(follower) else { return false };
         let chosen = &self.syncs.leader.chosen;
         let is_standby = !chosen.is_empty() && !chosen.contains(&follower);
@@ -209,11 +210,11 @@ impl RaftGroup {
         self.raw.raft.prs().get(raft_id(follower)).filter(|it| it.state == ProgressState::Replicate)
     }
 
-    fn last_proposed(&self) -> u64 {
+    pub(super) fn last_proposed(&self) -> u64 {
         self.last().0 + self.proposals.entries().len() as u64
     }
 
-    fn last_awaited(&self) -> u64 {
+    pub(super) fn last_awaited(&self) -> u64 {
         self.last_awaited_through(self.last_proposed())
     }
 

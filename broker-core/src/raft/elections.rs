@@ -152,11 +152,20 @@ impl RaftGroup {
         self.delayed_ticks <= CAMPAIGN_DELAY_TICKS
     }
 
-    /// Ends the delay of this replica's campaign if a candidate's log, which ends at `last`, is outdated. This
-    /// replica may then be the only one that can win.
-    pub(super) fn end_delay_if_ahead(&mut self, last: LogPosition) {
-        if self.delayed_ticks > 0 && !self.raw.raft.raft_log.is_up_to_date(last.index.0, last.term.0) {
+    /// Hastens this replica's campaign if a candidate's log, which ends at `last`, is outdated. This replica may then
+    /// be the only one that can win. Among three voters without a leader it is, so it campaigns at once.
+    pub(super) fn campaign_if_ahead(&mut self, last: LogPosition) {
+        let has_rivals = self.members().voters.len() > 3;
+        let raft = &mut self.raw.raft;
+        if raft.raft_log.is_up_to_date(last.index.0, last.term.0) {
+            return;
+        }
+        let misses_leader = raft.state == StateRole::Follower && raft.election_elapsed >= election_ticks();
+        if self.delayed_ticks > 0 {
             self.delayed_ticks = CAMPAIGN_DELAY_TICKS;
+        } else if misses_leader && !has_rivals && !self.avoids_leadership {
+            raft.election_elapsed = election_ticks_end();
+            self.tick();
         }
     }
 

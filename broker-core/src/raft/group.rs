@@ -296,7 +296,7 @@ impl RaftGroup {
             RaftMessage::Vote { granted: false, committed, .. } => {
                 self.abandon_campaign_if_behind(committed.index);
             }
-            RaftMessage::Campaign { last, .. } => self.end_delay_if_ahead(*last),
+            RaftMessage::Campaign { last, .. } => self.campaign_if_ahead(*last),
             _ => {}
         }
         // Never store an entry that this binary cannot apply: the node would then be unable to
@@ -386,6 +386,7 @@ impl RaftGroup {
             }
             self.take_ready(log, out);
         }
+        self.review_held_append(out);
         if !self.is_leader() {
             self.sending.clear();
             self.raw.mut_store().set_prepared_snapshot(None);
@@ -692,6 +693,7 @@ impl RaftGroup {
     pub(super) fn send_before_fsync(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
         let mut last = None;
         for message in messages {
+            let Some(message) = self.hold_for_standby(message, out) else { continue };
             if message.get_msg_type() != MessageType::MsgAppend {
                 self.send(message, out);
                 continue;

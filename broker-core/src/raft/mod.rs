@@ -29,6 +29,7 @@ mod proposal_batch;
 mod setup;
 mod snapshot_install;
 mod snapshot_transfer;
+mod standby_appends;
 mod sync_state;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::message::RaftMessage;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
+use raft::eraftpb::Message;
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredSyncs {
@@ -25,8 +26,17 @@ pub(super) struct LeaderSyncs {
     pub(super) choice_index: u64,
     /// The followers whose last append was deferrable.
     pub(super) deferring: Vec<NodeId>,
+    pub(super) held: Option<HeldAppend>,
     /// An awaited index, and the time by which the chosen followers must have acknowledged it.
     pub(super) deadline: Option<(u64, Instant)>,
+}
+
+/// The merged appends for a standby that a leader has not sent yet.
+#[derive(Debug)]
+pub(super) struct HeldAppend {
+    pub(super) message: Message,
+    /// The size of the entries.
+    pub(super) bytes: u64,
 }
 
 impl DeferredSyncs {

@@ -71,7 +71,8 @@ fn queue_grows_beyond_its_limit_on_disk_and_its_files_are_deleted_after_delivery
     for shape in [SINGLE, THREE] {
         let (mut bed, sensor) = with_logger(shape, Overflow::DropNewest);
         publish_readings(&mut bed, sensor, 0..1_600);
-        bed.advance(WAIT);
+        // A snapshot is encoded in steps, of which the testbed takes one in each tick.
+        bed.advance(4 * WAIT);
         let snapshots = bed.files(1).0.iter().rfind(|(name, _)| name.starts_with("snapshot-"));
         assert!(!String::from_utf8_lossy(snapshots.expect("a snapshot").1).contains("reading 0100"));
         bed.restart();
@@ -302,6 +303,8 @@ fn remaining_replica_is_repaired_before_the_others_are_given_up() {
     for is_one_lost in [false, true] {
         let (mut bed, sensor) = with_logger(ClusterSize::cluster(3, 1, 3), Overflow::DropNewest);
         publish_readings(&mut bed, sensor, 0..200);
+        // The standby gets the last readings with a heartbeat.
+        bed.advance(2 * TICK);
         let mut intact = files(&mut bed, 1);
         for (node, name) in (1..=3).cycle().zip(intact.keys()) {
             bed.files(node).0.remove(name);

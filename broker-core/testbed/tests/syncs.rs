@@ -108,14 +108,44 @@ fn after_two_readings() -> (Testbed, ConnId, Vec<u32>) {
     let leader = bed.leaders(1)[0];
     let sensor = bed.connect_at(leader, clean("sensor"));
     bed.publish(sensor, message("lab/heat", "1"));
+    bed.syncs.clear();
     bed.publish(sensor, message("lab/heat", "2"));
-    let synced = (1..=3).filter(|node| *node != leader && !bed.has_pending_writes(*node)).collect();
+    let synced = bed.syncs.keys().copied().filter(|node| *node != leader).collect();
     (bed, sensor, synced)
 }
 
 #[test]
 fn one_follower_defers_its_sync() {
     assert_eq!(after_two_readings().2.len(), 1);
+}
+
+#[test]
+fn the_standby_gets_its_entries_together_with_the_next_heartbeat() {
+    let (mut bed, sensor, _) = after_two_readings();
+    let frames = bed.work.frames;
+    without_delay(&mut bed, |bed| (0..10).for_each(|_| bed.publish(sensor, message("lab/heat", "3"))));
+    assert_eq!(bed.work.frames - frames, 20, "a reading takes one append and its response");
+    let records = bed.work.records;
+    bed.advance(2 * TICK);
+    assert!(bed.work.records > records, "the standby has appended the readings");
+}
+
+#[test]
+fn a_standby_that_lacks_entries_does_not_delay_the_election() {
+    for failed in 1..=3 {
+        let mut bed = cluster(16);
+        bed.add_absent_subscriber("logger", "lab/#");
+        let survivor = failed % 3 + 1;
+        let sensor = bed.connect_at(survivor, clean("sensor"));
+        (0..200).for_each(|number| bed.publish(sensor, message(&format!("lab/{number}"), "21.5")));
+        bed.kill(failed);
+        // The second replica's turn to campaign comes after five ticks.
+        bed.advance(3 * TICK);
+        without_delay(&mut bed, |bed| {
+            (0..200).for_each(|number| bed.publish(sensor, message(&format!("lab/{number}"), "22.0")));
+        });
+        assert_eq!(bed.payloads_of("logger").len(), 400);
+    }
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub(crate) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupEr
 #[test]
 fn last_survivor_has_everything_but_cannot_prove_it() {
     let mut source = populated(THREE);
+    // A standby gets the last entries with a heartbeat.
+    source.advance(2 * TICK);
     let disks = [1, 2].map(|node| source.take_files(node));
     let (mut target, warnings) = rescue(&disks[..1]).expect("salvaged");
     assert!(

@@ -79,7 +79,8 @@ impl MessagePath {
             for step in steps.iter_mut().filter(|step| step.request == Some(request)) {
                 step.role = StepRelevance::Own;
                 // A lost frame counts as a step, because it was seen when sent. A lost write does not.
-                if step.loss.is_none_or(|loss| loss == LossKind::Frame) {
+                // Nor does a follower's copy, which a standby writes long after the answer.
+                if step.loss.is_none_or(|loss| loss == LossKind::Frame) && !step.is_copy {
                     last = format!(", and the trace last finds it {}", step.sentence());
                 }
             }

@@ -55,6 +55,8 @@ pub(super) struct TraceStep {
     pub(super) messages: Vec<MessageId>,
     /// The gateway's request to a shard that this step concerns, if any.
     pub(super) request: Option<RequestId>,
+    /// Whether the step is the write of an entry that another replica has written before.
+    pub(super) is_copy: bool,
     /// If set, the step is reported only if the traced message or session has reached this shard.
     pub(super) shard: Option<ShardId>,
 }
@@ -70,6 +72,7 @@ impl TraceStep {
             changes: Vec::new(),
             messages: Vec::new(),
             request: None,
+            is_copy: false,
             shard: None,
         }
     }

@@ -97,12 +97,14 @@ pub(super) fn steps(
                 format!("reported as synced at {}", DisplaySeconds(at))
             });
             let text = format!("node {node} writes {entry} as WAL record {lsn}, {sync}");
+            let is_copy = place.is_some() && writes.iter().any(|write| write.place == place);
             let roles = if message.is_some() {
                 [StepRelevance::Detail, StepRelevance::Own]
             } else {
                 [StepRelevance::Routine, StepRelevance::Context]
             };
-            let step = TraceStep { request, ..TraceStep::new(written_at, Some(node), roles[0], text) };
+            let step =
+                TraceStep { request, is_copy, ..TraceStep::new(written_at, Some(node), roles[0], text) };
             let template = TraceStep { role: roles[1], loss: Some(LossKind::Write), ..step.clone() };
             steps.push(TraceStep { messages: message.into_iter().collect(), ..step });
             let (status, lost) = match synced_at {
