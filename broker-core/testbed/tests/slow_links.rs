@@ -106,6 +106,26 @@ fn large_messages_for_a_clean_session_do_not_time_out() {
 }
 
 #[test]
+fn large_messages_skip_the_log_once_the_links_have_proved_fast() {
+    for (mbit_per_s, is_logged) in [(1_000, false), (10, true)] {
+        let mut bed = cluster(ClusterSize::cluster(3, 1, 3));
+        let gateway = bed.leaders(1)[0] % 3 + 1;
+        let [camera, screen] = ["camera", "screen"].map(|name| bed.connect_at(gateway, clean(name)));
+        bed.subscribe(screen, "picture");
+        limit_all_links(&mut bed, mbit_per_s);
+        let logged = [(); 2].map(|()| {
+            let before = bed.work.record_bytes;
+            bed.send(camera, picture("picture", 2 * MIB));
+            assert!(matches!(wait(&mut bed, screen, 15, |_| {}), Packet::Publish(_)));
+            bed.advance(Duration::from_secs(20));
+            bed.work.record_bytes - before > MIB as u64
+        });
+        assert_eq!(logged, [true, is_logged], "{mbit_per_s} Mbit/s");
+        assert_undisturbed(&bed);
+    }
+}
+
+#[test]
 fn takeover_closes_the_old_connection_ahead_of_a_large_push() {
     let mut bed = cluster(ClusterSize::cluster(3, 1, 3));
     let leader = bed.leaders(1)[0];

@@ -244,6 +244,7 @@ impl Architecture for OwnershipNode {
             self.shard_client.retry_superseded(gateway, &mut out);
             self.shard_client.expire_leases(gateway);
             self.shard_client.retry_timed_out_unlogged(now);
+            self.shard_client.prompt_bytes = self.peers.links().prompt_bytes();
             // Send deferred and periodic frames together with the heartbeats.
             if elapsed.beats {
                 self.peers.send_deferred(gateway.turn());

@@ -55,6 +55,8 @@ pub(super) struct ShardClient {
     pub(super) placement: ShardMap,
     /// The feature level that all members support.
     pub(super) level: FeatureLevel,
+    /// The size of a message that this node's links are known to deliver promptly.
+    pub(super) prompt_bytes: u64,
     hot_shards: hot_shards::HotShards,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
@@ -102,6 +104,7 @@ impl ShardClient {
         ShardClient {
             placement,
             level: FeatureLevel::FIRST,
+            prompt_bytes: 0,
             streams,
             hot_shards: hot_shards::HotShards::default(),
             requesting: ShardSet::default(),

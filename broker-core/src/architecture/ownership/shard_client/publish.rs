@@ -21,7 +21,8 @@ use crate::replication::{CommitProof, Receipt};
 use crate::shard::{ApplyResult, FencingToken, Op, PublishOp};
 use std::rc::Rc;
 
-/// Larger messages are logged. On a slow link they would time out, and then travel a second time.
+/// Larger messages are logged, unless the links have proved fast enough. On a slow link they would time out, and
+/// then travel a second time.
 const UNLOGGED_BYTES_MAX: u64 = 512 << 10;
 
 impl ShardClient {
@@ -125,10 +126,11 @@ impl ShardClient {
         let path = client.path(shard);
         let may_skip_log = path.may_skip_log(leadership, now);
         let (logged, unlogged) = (path.logged, path.unlogged);
+        let bytes_max = UNLOGGED_BYTES_MAX.max(self.prompt_bytes);
         let skips_log = |held: &HeldPublish| {
             let message = &held.publish.message;
             let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
-            let is_small = message.size() <= threshold!(UnloggedMessageBytes, UNLOGGED_BYTES_MAX);
+            let is_small = message.size() <= threshold!(UnloggedMessageBytes, bytes_max);
             may_skip_log && is_first && is_small && held.ack_slot.is_some() && !message.retain
         };
         let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };

@@ -66,6 +66,11 @@ impl PeerLinks {
         self.0.get(&peer).is_some_and(|link| link.sender.has_backlog())
     }
 
+    /// The bytes that the slowest measured link delivers in a fraction of a second. 0 until one was saturated.
+    pub(crate) fn prompt_bytes(&self) -> u64 {
+        self.0.values().filter_map(|link| link.sender.window().saturated_bytes()).min().unwrap_or(0)
+    }
+
     /// Whether a lease renewal that was sent to `leader` at `at` may have overtaken requests for `shard`.
     pub(crate) fn may_have_overtaken(&self, leader: NodeId, shard: ShardId, at: Instant) -> bool {
         self.was_in_transit(leader, LinkLane::ToLeader(shard), at)

@@ -34,6 +34,7 @@ pub(super) struct SendWindow {
     acked_at: Instant,
     requests: VecDeque<AckRequest>,
     round_trip_min: Duration,
+    saturated_bytes: Option<u64>,
 }
 
 /// An unanswered request for an acknowledgement.
@@ -53,6 +54,7 @@ impl Default for SendWindow {
             acked_at: Instant::ZERO,
             requests: VecDeque::new(),
             round_trip_min: Duration::MAX,
+            saturated_bytes: None,
         }
     }
 }
@@ -70,6 +72,11 @@ impl SendWindow {
     /// The size of the window, or the size that it may regain as soon as the link has spare capacity.
     pub(super) fn burst_bytes(&self) -> u64 {
         self.size.max(INITIAL_BYTES)
+    }
+
+    /// The window that would have suited the link when it was last saturated. This measurement does not expire.
+    pub(super) fn saturated_bytes(&self) -> Option<u64> {
+        self.saturated_bytes
     }
 
     pub(super) fn sent(&self) -> u64 {
@@ -125,6 +132,9 @@ impl SendWindow {
         let target = self.round_trip_min + QUEUEING_DELAY;
         let fitting = u128::from(request.in_flight) * target.as_nanos() / round_trip.as_nanos().max(1);
         let fitting = u64::try_from(fitting).unwrap_or(u64::MAX);
+        if is_limiting {
+            self.saturated_bytes = Some(fitting.min(BYTES_MAX));
+        }
         self.size = if round_trip > target {
             self.size.min(fitting).max(BYTES_MIN)
         } else {
