@@ -44,6 +44,11 @@ pub(crate) fn intern(bytes: &[u8]) -> Option<ByteString> {
     })
 }
 
+/// The slot of `bytes` in another cache of this kind. `None` if they are too long to be cached.
+pub(crate) fn slot<const COUNT: usize>(bytes: &[u8]) -> Option<usize> {
+    (bytes.len() <= TEXT_BYTES_MAX).then(|| (hash(bytes) >> (u64::BITS - COUNT.ilog2())) as usize)
+}
+
 /// A multiplicative hash. Only its high bits are well mixed, and a collision costs only a cache miss.
 fn hash(bytes: &[u8]) -> u64 {
     let mix = |hash: u64, word: u64| (hash.rotate_left(23) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);

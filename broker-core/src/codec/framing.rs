@@ -133,6 +133,7 @@ impl Framer {
     /// # Errors
     /// If the fixed header is malformed (0x81) or the packet is too large (0x95). The stream cannot
     /// recover: every further call returns the same error.
+    #[inline]
     pub fn next_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         if !self.partial.is_empty() {
             return self.finish_partial_frame();
@@ -167,6 +168,7 @@ impl Framer {
         FixedHeader::parse(bytes, self.packet_bytes_max, self.ignores_flags)
     }
 
+    #[inline(never)]
     fn finish_partial_frame(&mut self) -> Result<Option<Frame>, DecodeError> {
         loop {
             let header = self.header(&self.partial)?;
@@ -206,6 +208,7 @@ struct FixedHeader {
 
 impl FixedHeader {
     /// Parses a fixed header. Returns `None` if it is incomplete.
+    #[inline]
     fn parse(bytes: &[u8], packet_bytes_max: u32, ignores_flags: bool) -> Result<Option<Self>, DecodeError> {
         let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
         let (packet_type, flags) = first_byte(first, ignores_flags)?;
@@ -231,6 +234,7 @@ impl FixedHeader {
     }
 
     /// Builds the frame from `bytes`, which must be exactly this header and its body.
+    #[inline]
     fn frame(&self, mut bytes: Bytes) -> Frame {
         assert_eq!(bytes.len(), self.frame_bytes());
         bytes.advance(self.header_bytes);

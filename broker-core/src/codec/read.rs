@@ -12,6 +12,7 @@ use bytestring::ByteString;
 pub(super) const VARINT_MAX: u32 = 268_435_455;
 
 const TRUNCATED: &str = "is cut off";
+const CONTAINS_NULL: &str = "contains U+0000";
 
 /// Reads a Variable Byte Integer at the start of `bytes`. Returns its value and encoded length, or
 /// `None` if it is incomplete. \[MQTT-1.5.5\]
@@ -97,12 +98,17 @@ impl PacketReader {
 
     /// A UTF-8 Encoded String: no surrogate, no U+0000. \[MQTT-1.5.4-1, 1.5.4-2\]
     pub(super) fn string(&mut self, what: &'static str) -> Result<ByteString, DecodeError> {
-        let text = ByteString::try_from(self.bytes(what)?)
-            .map_err(|_| DecodeError::malformed(what, "is not valid UTF-8"))?;
+        let text = self.utf8(what)?;
         if text.as_bytes().contains(&0) {
-            return Err(DecodeError::malformed(what, "contains U+0000"));
+            return Err(DecodeError::malformed(what, CONTAINS_NULL));
         }
         Ok(text)
+    }
+
+    #[inline]
+    fn utf8(&mut self, what: &'static str) -> Result<ByteString, DecodeError> {
+        ByteString::try_from(self.bytes(what)?)
+            .map_err(|_| DecodeError::malformed(what, "is not valid UTF-8"))
     }
 
     /// Skips the next string if it is empty. Returns whether it did.
@@ -124,9 +130,10 @@ impl PacketReader {
     }
 
     /// Reads a string that must be a valid topic name.
+    #[inline]
     pub(super) fn topic(&mut self, what: &'static str) -> Result<TopicName, DecodeError> {
-        let text = self.string(what)?;
-        TopicName::parse(text).map_err(|error| match error {
+        TopicName::parse(self.utf8(what)?).map_err(|error| match error {
+            TopicError::Null => DecodeError::malformed(what, CONTAINS_NULL),
             TopicError::Empty => DecodeError::protocol(what, "is empty"), // [MQTT-4.7.3-1]
             // [MQTT-3.3.2-2, 3.3.2-14]
             TopicError::WildcardInName => {

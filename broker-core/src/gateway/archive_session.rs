@@ -39,7 +39,7 @@ impl Gateway {
                     added.iter().map(|it| SubscribeFilter { filter: (*it).into(), options }).collect();
                 let properties =
                     SubscribeProperties { subscription_id: Some(RECORDING_ID), ..Default::default() };
-                client.on_subscribe(Subscribe { id, properties, filters })?;
+                client.on_subscribe(&Subscribe { id, properties, filters })?;
             }
             if !removed.is_empty() {
                 let filters = removed.iter().map(|it| it.as_str().into()).collect();

@@ -38,23 +38,19 @@ impl CleanSubscription {
         CleanSubscription { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
     }
 
-    /// Activates the subscription for messages from `shard` that arrive by `path`. Returns false if
-    /// it was already active.
-    pub(crate) fn activate(&mut self, shard: ShardId, path: DeliveryPath) -> bool {
-        self.shards(path).insert(shard)
+    /// Activates the subscription for messages from `shard` that arrive by `path`.
+    pub(super) fn activated(mut self, shard: ShardId, path: DeliveryPath) -> Self {
+        match path {
+            DeliveryPath::Queued => self.queued.insert(shard),
+            DeliveryPath::Unlogged => self.passing.insert(shard),
+        };
+        self
     }
 
     pub(super) fn is_active(&self, shard: ShardId, path: DeliveryPath) -> bool {
         match path {
             DeliveryPath::Queued => self.queued.contains(shard),
             DeliveryPath::Unlogged => self.passing.contains(shard),
-        }
-    }
-
-    fn shards(&mut self, path: DeliveryPath) -> &mut ShardSet {
-        match path {
-            DeliveryPath::Queued => &mut self.queued,
-            DeliveryPath::Unlogged => &mut self.passing,
         }
     }
 }

@@ -78,6 +78,7 @@ impl ClientHandle<'_> {
     /// # Errors
     /// If even its shortest form exceeds the client's Maximum Packet Size: such a client cannot be
     /// served. \[MQTT-3.1.2-24\]
+    #[inline]
     pub(super) fn send(&mut self, mut packet: Packet) -> Result<(), ConnRefusal> {
         let (ConnState::Open(connected) | ConnState::Frozen(connected)) = &self.conn.state else {
             return Ok(());

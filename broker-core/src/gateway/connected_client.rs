@@ -24,7 +24,9 @@ use crate::shard::admin::record::Qos2Exchanges;
 use crate::shard::{FencingToken, SendPositions, SessionOwner};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The maximum number of in-flight QoS 2 messages to an MQTT 3.1 or 3.1.1 client, which cannot
@@ -77,7 +79,7 @@ pub(crate) struct ConnectedClient {
     pub(crate) uncommitted: u32,
     pub(crate) order: InboundOrder,
     /// Subscriptions of a clean session, except shared ones.
-    pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, CleanSubscription>>,
+    pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, Rc<Cell<CleanSubscription>>>>,
     /// The in-flight window of a clean session's local queue, allocated on first use.
     pub(crate) local: Option<Box<InFlightWindow>>,
     /// A clean session's QoS 1 and 2 messages that are not sent yet.

@@ -224,6 +224,7 @@ impl Conn {
     /// Appends a packet other than PUBLISH to the send buffer. If it exceeds the client's Maximum Packet
     /// Size, its user properties and reason string are omitted. Returns false if it is still too
     /// large.
+    #[inline]
     pub(crate) fn write(&mut self, version: Version, mut packet: Packet) -> bool {
         if self.is_archive || (self.is_peer && !is_sent_to_peers(&packet)) {
             return true;

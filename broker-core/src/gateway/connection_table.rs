@@ -239,6 +239,13 @@ impl ConnectionTable {
         self.connected(id).is_some_and(|connected| connected.uncommitted > 0)
     }
 
+    /// Whether connection `id` has neither uncommitted packets nor refused publishes, so that its next publish
+    /// can overtake nothing.
+    pub(crate) fn has_nothing_to_overtake(&self, id: ConnId) -> bool {
+        self.connected(id)
+            .is_none_or(|connected| connected.uncommitted == 0 && !connected.cold.refusals.is_active())
+    }
+
     /// Whether the client on this connection published `message`.
     pub(crate) fn is_publisher_of(&self, id: ConnId, message: &Message) -> bool {
         let client_id = self.get(id).and_then(|conn| conn.client_id());

@@ -106,9 +106,10 @@ impl CleanSessionQueue {
 
     /// Adds a subscriber to `filter`. True if it is the first.
     pub(super) fn subscribe(&mut self, filter: &TopicFilter) -> bool {
-        let count = self.filters.get_or_insert_with(filter, || 0);
-        *count += 1;
-        *count == 1
+        // Most filters are new, and need only this search.
+        let Some(count) = self.filters.insert(filter.clone(), 1) else { return true };
+        self.filters.insert(filter.clone(), count + 1);
+        false
     }
 
     /// Removes a subscriber from `filter`. True if it was the last.

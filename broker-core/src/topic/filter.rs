@@ -1,19 +1,22 @@
 //! Topic filters: parsing, validation and matching.
 
-use super::name::{TopicError, TopicName};
+use super::name::{TopicError, TopicName, levels};
+use crate::base::interner;
 use bytestring::ByteString;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+use std::borrow::Cow;
+use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
 /// A valid topic filter, with its share name if it is a shared subscription. \[MQTT-4.7, 4.8.2\]
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct TopicFilter(Arc<FilterParts>);
 
 /// The texts of a filter. They are behind one pointer because filters are the keys of many small
 /// `BTreeMap`s, each of which allocates space for eleven keys.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename = "TopicFilter")]
 struct FilterParts {
     share: Option<Box<str>>,
@@ -66,7 +69,7 @@ impl TopicFilter {
 
     /// The levels of the filter without `$share/NAME/`.
     pub fn levels(&self) -> impl Iterator<Item = &str> {
-        self.0.filter.split('/')
+        levels(&self.0.filter)
     }
 
     /// Whether `topic` matches this filter. \[MQTT-4.7.1, 4.7.2-1\]
@@ -113,6 +116,32 @@ fn check(filter: &str) -> Result<(), TopicError> {
         }
     }
     Ok(())
+}
+
+/// A filter that spans shards is in an entry of each. Recently decoded filters are therefore kept, so that all
+/// shards of a node share one copy.
+impl<'de> Deserialize<'de> for TopicFilter {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        const SLOTS: usize = 1_024;
+        thread_local! {
+            static RECENT: RefCell<[Option<TopicFilter>; SLOTS]> = const { RefCell::new([const { None }; SLOTS]) };
+        }
+        #[derive(Deserialize)]
+        #[serde(rename = "TopicFilter")]
+        struct Texts<'a> {
+            share: Option<Box<str>>,
+            #[serde(borrow)]
+            filter: Cow<'a, str>,
+        }
+        let Texts { share, filter } = Texts::deserialize(deserializer)?;
+        let Some(slot) = interner::slot::<SLOTS>(filter.as_bytes()).filter(|_| share.is_none()) else {
+            return Ok(TopicFilter::new(share.as_deref(), &filter));
+        };
+        Ok(RECENT.with_borrow_mut(|recent| {
+            recent[slot].take_if(|other| other.as_str() != filter);
+            recent[slot].get_or_insert_with(|| TopicFilter::new(None, &filter)).clone()
+        }))
+    }
 }
 
 impl fmt::Debug for TopicFilter {

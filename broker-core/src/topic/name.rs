@@ -1,5 +1,6 @@
 //! Topic names: parsing and validation.
 
+use super::characters::any_byte;
 use crate::base::interner;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,7 @@ impl TopicName {
     ///
     /// # Errors
     /// If `text` is not a valid topic name.
+    #[inline]
     pub fn parse(text: ByteString) -> Result<Self, TopicError> {
         if text.is_empty() {
             return Err(TopicError::Empty);
@@ -25,11 +27,10 @@ impl TopicName {
         if text.len() > usize::from(u16::MAX) {
             return Err(TopicError::TooLong);
         }
-        match text.bytes().find(|byte| matches!(byte, 0 | b'+' | b'#')) {
-            Some(0) => Err(TopicError::Null),
-            Some(_) => Err(TopicError::WildcardInName),
-            None => Ok(TopicName(text)),
+        if any_byte(&text, |byte| (byte == 0) | (byte == b'+') | (byte == b'#')) {
+            return Err(if text.contains('\0') { TopicError::Null } else { TopicError::WildcardInName });
         }
+        Ok(TopicName(text))
     }
 
     /// Wraps text that is already validated, such as the topic of a decoded PUBLISH.
@@ -66,7 +67,7 @@ impl TopicName {
 
     /// Iterates over the levels from left to right, including empty levels.
     pub fn levels(&self) -> impl Iterator<Item = &str> {
-        self.0.split('/')
+        levels(&self.0)
     }
 
     /// Whether the first character is `$`: filters that begin with a wildcard do not match it.
@@ -92,6 +93,23 @@ impl TopicName {
     pub(crate) fn is_dead_letter(&self) -> bool {
         self.is_dollar() && self.levels().next() == Some(DEAD_LETTER_LEVEL)
     }
+}
+
+/// The first level of a name or filter, and the others. Levels are too short for the search of `str::split`.
+#[inline]
+pub(super) fn split_level(text: &str) -> (&str, Option<&str>) {
+    let end = text.bytes().position(|byte| byte == b'/');
+    end.map_or((text, None), |end| (&text[..end], Some(&text[end + 1..])))
+}
+
+/// The levels of a name or filter, including empty ones.
+pub(super) fn levels(text: &str) -> impl Iterator<Item = &str> {
+    let mut rest = Some(text);
+    std::iter::from_fn(move || {
+        let level;
+        (level, rest) = split_level(rest?);
+        Some(level)
+    })
 }
 
 impl fmt::Display for TopicName {

@@ -53,8 +53,9 @@ impl<V> RetainedTopics<V> {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
         let search = FilterSearch { levels, below };
-        let mut from = start.map_or_else(|| search.lower_bound(), |topic| topic.as_str().to_owned());
-        let mut topics = self.topics.iter_from(|topic| by_levels(topic.0.as_str(), &from));
+        let start = start.map_or_else(|| lower_bound(filter), TopicName::as_str);
+        let (mut topics, mut from) =
+            (self.topics.iter_from(|topic| by_levels(topic.0.as_str(), start)), String::new());
         for _ in 0..steps_max {
             let (LevelOrderedTopic(topic), value) = topics.next()?;
             match search.step(topic.as_str()) {
@@ -162,12 +163,14 @@ enum SearchStep<'s> {
 /// topics cannot contain U+0000.
 const AFTER_DESCENDANTS: &str = "\u{1}";
 
-impl FilterSearch<'_> {
-    /// A lower bound on the matching topics: the filter's levels before the first wildcard.
-    fn lower_bound(&self) -> String {
-        self.levels.iter().take_while(|level| **level != "+").copied().collect::<Vec<_>>().join("/")
-    }
+/// A lower bound on the matching topics: the filter's levels before the first wildcard.
+fn lower_bound(filter: &TopicFilter) -> &str {
+    let text = filter.as_str();
+    let wildcard = text.bytes().position(|byte| matches!(byte, b'+' | b'#'));
+    wildcard.map_or(text, |at| &text[..at.saturating_sub(1)])
+}
 
+impl FilterSearch<'_> {
     fn step<'s>(&'s self, topic: &'s str) -> SearchStep<'s> {
         // `at` is the start of the next level. `wildcard_end` is the end of the last level matched by `+`.
         let (mut at, mut wildcard_end) = (0, None);

@@ -4,9 +4,11 @@
 //! With 100,000 exact filters, a map lookup takes 0.09 (warm) to 1.0 (cold) microseconds, and a
 //! trie lookup 0.18 to 1.4. A hash table would halve that, but a fixed hash lets clients choose
 //! colliding filters, and a keyed hash needs a seed. The gain would be negligible next to the
-//! system calls that deliver the message. Matching does not allocate.
+//! system calls that deliver the message. Matching allocates only where both a literal
+//! level and `+` match.
 
-use super::level_tree::{NodeIndex, ROOT, TopicLevelTree};
+use super::level_tree::{ROOT, TopicLevelTree, TreeNode};
+use super::name::{levels, split_level};
 use super::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
 use std::mem;
@@ -22,8 +24,7 @@ pub struct SubscriptionTrie<K, V> {
     len: usize,
 }
 
-/// The subscriptions whose filter ends at a trie node. `+` is stored as an ordinary level, which is
-/// unambiguous because topic names cannot contain it.
+/// The subscriptions whose filter ends at a trie node.
 #[derive(Clone, Debug, PartialEq)]
 struct NodeSubscribers<K, V> {
     /// Subscribers whose filter ends at this level.
@@ -88,27 +89,40 @@ impl<K: Ord, V> SubscriptionTrie<K, V> {
     /// filters is visited more than once. The order depends only on the current subscriptions:
     /// filter by filter, and within a filter sorted by `K`. \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, topic: &TopicName, mut visit: impl FnMut(&K, &V)) {
+        if self.is_empty() {
+            return;
+        }
         if let Some(subscribers) = self.exact.get(topic.as_str()) {
             subscribers.for_each(&mut visit);
         }
-        let root = self.wildcard.node(ROOT);
-        if root.children.is_empty() && root.content.is_empty() {
-            return;
-        }
-        let mut walk = TrieWalk { tree: &self.wildcard, topic, at: ROOT, next: 0 };
+        // A node, and the levels of the topic below it.
+        let (mut at, mut rest) = (ROOT, Some(topic.as_str()));
+        // The `+` children that wait until their literal sibling is done.
+        let mut pending = Vec::new();
         loop {
-            walk.visit_node(&mut visit);
-            if walk.down_literal() || walk.down_plus() {
-                continue;
+            let TreeNode { children, content, .. } = self.wildcard.node(at);
+            // A wildcard in the first level does not match a topic that begins with `$`. [MQTT-4.7.2-1]
+            let allows_wildcard = at != ROOT || !topic.is_dollar();
+            if allows_wildcard {
+                content.below.for_each(&mut visit);
             }
-            // Backtrack to the nearest ancestor whose '+' child has not been tried.
-            loop {
-                match walk.up() {
-                    None => return,
-                    Some(TrieEdge::Literal) if walk.down_plus() => break,
-                    Some(TrieEdge::Literal | TrieEdge::Plus) => {}
+            let mut next = None;
+            match (rest, children) {
+                (None, _) => content.here.for_each(&mut visit),
+                (Some(_), None) => {}
+                (Some(levels), Some(children)) => {
+                    let level;
+                    (level, rest) = split_level(levels);
+                    let literal = children.get(level);
+                    let plus = children.plus.filter(|_| allows_wildcard);
+                    if let (Some(_), Some(plus)) = (literal, plus) {
+                        pending.push((plus, rest));
+                    }
+                    next = literal.or(plus).map(|child| (child, rest));
                 }
             }
+            let Some(step) = next.or_else(|| pending.pop()) else { return };
+            (at, rest) = step;
         }
     }
 
@@ -164,7 +178,7 @@ impl<'f> TriePath<'f> {
     }
 
     fn levels(self) -> impl Iterator<Item = &'f str> {
-        self.text.into_iter().flat_map(|text| text.split('/'))
+        self.text.into_iter().flat_map(levels)
     }
 
     fn levels_from_right(self) -> impl Iterator<Item = &'f str> {
@@ -199,76 +213,6 @@ impl<K: PartialEq, V: PartialEq> PartialEq for Subscribers<K, V> {
 impl<K, V> Default for NodeSubscribers<K, V> {
     fn default() -> Self {
         NodeSubscribers { here: Subscribers::default(), below: Subscribers::default() }
-    }
-}
-
-/// A depth-first traversal of the nodes that match a topic. Tries the literal child first, then
-/// `+`.
-struct TrieWalk<'t, K, V> {
-    tree: &'t TopicLevelTree<NodeSubscribers<K, V>>,
-    topic: &'t TopicName,
-    at: NodeIndex,
-    /// The offset of the next level in the topic; one past the topic's length if there is none.
-    /// Backtracking rescans the topic for the previous level, so no stack of offsets is needed.
-    next: usize,
-}
-
-/// The kind of edge by which the traversal reached a node.
-enum TrieEdge {
-    Literal,
-    Plus,
-}
-
-impl<'t, K: Ord, V> TrieWalk<'t, K, V> {
-    fn visit_node(&self, visit: &mut impl FnMut(&K, &V)) {
-        let subscribers = &self.tree.node(self.at).content;
-        if self.wildcard_may_follow() {
-            subscribers.below.for_each(visit);
-        }
-        if self.level().is_none() {
-            subscribers.here.for_each(visit);
-        }
-    }
-
-    fn down_literal(&mut self) -> bool {
-        self.level().is_some_and(|level| self.down(level, level))
-    }
-
-    fn down_plus(&mut self) -> bool {
-        self.wildcard_may_follow() && self.level().is_some_and(|level| self.down("+", level))
-    }
-
-    fn down(&mut self, name: &str, level: &str) -> bool {
-        let Some(&child) = self.tree.node(self.at).children.get(name) else { return false };
-        self.at = child;
-        self.next += level.len() + 1;
-        true
-    }
-
-    /// Moves to the parent, and returns the kind of edge that it ascended; `None` at the root.
-    fn up(&mut self) -> Option<TrieEdge> {
-        if self.at == ROOT {
-            return None;
-        }
-        let child = self.at;
-        let parent = self.tree.node(child).parent;
-        let before = &self.topic.as_str()[..self.next - 1];
-        self.next = before.rfind('/').map_or(0, |slash| slash + 1);
-        self.at = parent;
-        let plus = self.tree.node(parent).children.get("+") == Some(&child);
-        Some(if plus { TrieEdge::Plus } else { TrieEdge::Literal })
-    }
-
-    fn level(&self) -> Option<&'t str> {
-        let rest = self.topic.as_str().get(self.next..)?;
-        // A byte search is safe: in UTF-8, '/' never occurs inside another character.
-        let end = rest.bytes().position(|byte| byte == b'/');
-        Some(end.map_or(rest, |end| &rest[..end]))
-    }
-
-    /// A wildcard in the first level does not match a topic that begins with `$`. \[MQTT-4.7.2-1\]
-    fn wildcard_may_follow(&self) -> bool {
-        self.at != ROOT || !self.topic.is_dollar()
     }
 }
 
@@ -325,6 +269,7 @@ impl<K, V> Subscribers<K, V> {
         matches!(self, Subscribers::Inline(None))
     }
 
+    #[inline]
     fn for_each(&self, visit: &mut impl FnMut(&K, &V)) {
         match self {
             Subscribers::Inline(only) => only.iter().for_each(|(key, value)| visit(key, value)),

@@ -336,10 +336,11 @@ impl CentralizedNode {
             let taken = inbound.map(|id| (session.session_id, id));
             return self.refuse_publish(conn, receipt, taken, &message, &DISK_FULL, gateway);
         }
-        if gateway.conns.awaits_refusal(conn, &message) {
+        let may_overtake = !gateway.conns.has_nothing_to_overtake(conn);
+        if may_overtake && gateway.conns.awaits_refusal(conn, &message) {
             return gateway.conns.hold_publish(conn, session, receipt, inbound, message);
         }
-        if !gateway.keeps_order(conn, &message) {
+        if may_overtake && !gateway.keeps_order(conn, &message) {
             return;
         }
         // Without disk space, recorded QoS 0 still reaches the connected subscribers.
@@ -353,7 +354,7 @@ impl CentralizedNode {
             self.mark_clean_subscriber(&mut message, gateway);
             let op = Op::Publish(PublishOp { session, inbound, message });
             self.propose(gateway, op, CommitAction::Publish { conn, receipt }, true);
-        } else if gateway.conns.has_uncommitted(conn) {
+        } else if may_overtake && gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(CommitAction::Qos0Publish { conn, receipt, message });
         } else {

@@ -30,7 +30,8 @@ pub fn decode(version: Version, frame: Frame) -> Result<Packet, DecodeError> {
     let packet = match packet_type {
         PacketType::Connect => Packet::Connect(Box::new(connect::connect(&mut body)?)),
         PacketType::ConnAck => Packet::ConnAck(connect::conn_ack(version, &mut body)?),
-        PacketType::Publish => Packet::Publish(publish::publish(version, flags, &mut body)?),
+        // The payload takes the rest of the body.
+        PacketType::Publish => return publish::publish(version, flags, &mut body).map(Packet::Publish),
         PacketType::PubAck => Packet::PubAck(reply::ack(version, packet_type, &mut body)?),
         PacketType::PubRec => Packet::PubRec(reply::ack(version, packet_type, &mut body)?),
         PacketType::PubRel => Packet::PubRel(reply::ack(version, packet_type, &mut body)?),

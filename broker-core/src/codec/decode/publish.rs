@@ -7,6 +7,7 @@ use crate::codec::read::PacketReader;
 use bytes::Bytes;
 use bytestring::ByteString;
 
+#[inline]
 pub(super) fn publish(version: Version, flags: u8, body: &mut PacketReader) -> Result<Publish, DecodeError> {
     let dup = flags & 0b1000 != 0;
     let qos = QoS::try_from(flags >> 1 & 0b11).map_err(|_| DecodeError::malformed("QoS", "is 3"))?; // [MQTT-3.3.1-4]

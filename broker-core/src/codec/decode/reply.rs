@@ -9,6 +9,7 @@ use crate::codec::property::{PropertyId, PropertyReader};
 use crate::codec::read::PacketReader;
 use crate::codec::reason::ReasonCode;
 
+#[inline]
 pub(super) fn ack(version: Version, packet: PacketType, body: &mut PacketReader) -> Result<Ack, DecodeError> {
     let id = body.packet_id()?;
     let reason = match version {

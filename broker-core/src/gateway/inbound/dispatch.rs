@@ -106,9 +106,9 @@ impl ClientHandle<'_> {
         self.complete(packet, |window| window.on_pubcomp(packet));
     }
 
-    pub(in crate::gateway) fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
+    pub(in crate::gateway) fn on_subscribe(&mut self, subscribe: &Subscribe) -> Result<(), ConnRefusal> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
-        for requested in subscribe.filters {
+        for requested in &subscribe.filters {
             let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
             let filter = filter.and_then(|filter| self.count_shared(filter));
             let mut options = requested.options;

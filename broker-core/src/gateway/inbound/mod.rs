@@ -160,7 +160,9 @@ impl Gateway {
                     && connected.cold.response_barrier.is_some();
                 let is_settled = connected.uncommitted == 0 && !awaits_messages;
                 if let Some(intent) = connected.order.admit(intent, is_settled) {
-                    if !self.conns.track_refusals(id, &intent, self.limits.receive_max) {
+                    let concerns_refusals =
+                        connected.cold.refusals.is_active() || matches!(intent, ClientIntent::Answer { .. });
+                    if concerns_refusals && !self.conns.track_refusals(id, &intent, self.limits.receive_max) {
                         continue;
                     }
                     return Some(intent);
@@ -201,7 +203,9 @@ impl Gateway {
         if let Some(since) = receipt.since() {
             self.shared.turn.stats.on_acknowledged(self.shared.turn.now.saturating_since(since));
         }
-        let result = match (receipt.spend(committed), answer) {
+        let response_kind = receipt.spend(committed);
+        let is_suback = matches!(response_kind, ResponseKind::SubAck(_));
+        let result = match (response_kind, answer) {
             (ResponseKind::Close, _) => return self.close_after_disconnect(id),
             (ResponseKind::ConnAck, ResponseCodes::Reason(reason)) => {
                 self.conns.set_will_in_doubt(id, false);
@@ -212,7 +216,9 @@ impl Gateway {
                 None => Ok(()),
             },
         };
-        self.send_initial_statistics(id);
+        if is_suback {
+            self.send_initial_statistics(id);
+        }
         if let Err(refusal) = result {
             self.refuse(id, refusal);
         }
@@ -362,20 +368,20 @@ impl ClientHandle<'_> {
                 );
             }
             self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
-            let packet = codec::decode(connected.version, frame)?;
+            // A packet is large, so it stays in place.
+            let mut decoded = codec::decode(connected.version, frame);
+            let packet = decoded.as_mut().map_err(|error| *error)?;
             // Peers and this node's bridges pass an audience or marks as Subscription Identifiers.
             let is_internal = self.conn.supports_audience || self.conn.is_local_bridge();
             if !(is_internal && matches!(packet, Packet::Publish(_))) {
-                codec::check_from_client(&packet)?;
+                codec::check_from_client(packet)?;
             }
-            self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
-            match packet {
-                Packet::Disconnect(disconnect) => {
-                    self.check_disconnect(&disconnect)?;
-                    return Ok(StopReason::Disconnect(disconnect));
-                }
-                packet => self.on_packet(packet)?,
+            self.shared.tracer.on_packet(self.conn, Direction::In, packet);
+            if let Packet::Disconnect(disconnect) = packet {
+                self.check_disconnect(disconnect)?;
+                return Ok(StopReason::Disconnect(disconnect.clone()));
             }
+            self.on_packet(packet)?;
         }
     }
 
@@ -397,17 +403,17 @@ impl ClientHandle<'_> {
         ConnRefusal { limit: None, ..refusal.with_detail(detail) }
     }
 
-    fn on_packet(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
+    fn on_packet(&mut self, packet: &mut Packet) -> Result<(), ConnRefusal> {
         match packet {
             Packet::Publish(publish) => self.on_publish(publish)?,
             Packet::PubAck(ack) => {
                 self.check_ack_qos(ack.id, QoS::AtLeastOnce)?;
-                self.on_puback(&ack);
+                self.on_puback(ack);
                 self.note_bridge_receipt();
             }
             Packet::PubRec(ack) => {
                 self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
-                self.on_pubrec(&ack)?;
+                self.on_pubrec(ack)?;
             }
             Packet::PubRel(ack) => self.on_pubrel(ack.id),
             // The identifier may already be in use again. If the client has ignored the restored
@@ -419,14 +425,14 @@ impl ClientHandle<'_> {
                 self.note_bridge_receipt();
             }
             Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
-            Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
+            Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(unsubscribe)?,
             Packet::PingReq => {
                 self.note_bridge_activity();
                 self.send(Packet::PingResp)?;
             }
             // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
             Packet::Connect(_) => return Err(violation("the client sent a second CONNECT")),
-            Packet::Auth(auth) => self.on_auth(auth)?,
+            Packet::Auth(auth) => self.on_auth(auth.clone())?,
             Packet::Disconnect(_)
             | Packet::ConnAck(_)
             | Packet::SubAck(_)

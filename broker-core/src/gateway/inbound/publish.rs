@@ -55,7 +55,7 @@ pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
 
 impl ClientHandle<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
-    pub(crate) fn on_publish(&mut self, mut publish: Publish) -> Result<(), ConnRefusal> {
+    pub(crate) fn on_publish(&mut self, publish: &mut Publish) -> Result<(), ConnRefusal> {
         self.traffic().messages_received += 1;
         self.conn.counters.messages_received += 1;
         self.conn.note_qos(publish.qos);
@@ -63,22 +63,22 @@ impl ClientHandle<'_> {
         if rates.publishes_per_s > 0 {
             self.connected().cold.rate_limiter.charge_publish(rates, now);
         }
-        let topic = self.resolve_topic(&publish)?;
-        self.shared.tracer.on_inbound_publish(self.conn, &publish, &topic);
+        let topic = self.take_topic(publish)?;
+        self.shared.tracer.on_inbound_publish(self.conn, publish, &topic);
         // Strip the user properties that list the sites a message has visited. A client could forge them to
         // stop bridges from forwarding the message to those sites.
         if !publish.properties.user.is_empty() && self.conn.bridge.is_none() && !self.conn.is_peer {
             message::remove_sites(&mut publish.properties.user);
         }
         if self.connected().cold.bridge_copies.is_some() {
-            self.mark_copy(&topic, &mut publish);
+            self.mark_copy(&topic, publish);
         }
         let (id, wall, limits) = (self.id, self.shared.turn.wall, self.limits);
         // An MQTT 3 broker behind a bridge knows no Receive Maximum. Backpressure limits it instead.
         let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
-        let must_shed = self.shared.load_shedder.must_shed(&publish) && !self.conn.is_peer;
-        if let Some(packet) = publish.id.filter(|_| self.repeats_restored_publish(&publish)) {
+        let must_shed = self.shared.load_shedder.must_shed(publish) && !self.conn.is_peer;
+        if let Some(packet) = publish.id.filter(|_| self.repeats_restored_publish(publish)) {
             self.answer(Receipt::new(id, ResponseKind::PubRec(packet)), ReasonCode::Success);
             return Ok(());
         }
@@ -115,24 +115,25 @@ impl ClientHandle<'_> {
             format,
             &publish.payload,
         ) {
-            return self.refuse_publish(&publish, &topic, reason);
+            return self.refuse_publish(publish, &topic, reason);
         }
         // A federated peer has already acknowledged its messages.
         if self.shared.refuses_control_characters
             && !self.conn.is_peer
             && let Some(character) = DisallowedCharacter::find(&topic, &publish.properties)
         {
-            return self.refuse_character(&publish, &topic, character);
+            return self.refuse_character(publish, &topic, character);
         }
         let connected = self.connected();
         if must_shed {
-            return self.refuse_for_memory(&publish, &topic);
+            return self.refuse_for_memory(publish, &topic);
         }
         // No shard stores a clean session's identifiers, so only this set detects a retransmission.
         if let (Some((packet, QoS::ExactlyOnce)), false) = (acknowledged, connected.durable) {
             connected.awaiting_pubrel.insert(packet);
         }
-        let mut message = build_message(publish, topic, connected.client_id.clone(), wall);
+        let mut shared = Rc::new(take_message(publish, topic, connected.client_id.clone(), wall));
+        let message = Rc::get_mut(&mut shared).expect("the message is new");
         let is_marked = || ResendReason::of(&message.properties).is_some();
         let is_copy = message.retain && is_marked();
         // A bridge marks an empty message whose RETAIN flag the remote broker may have cleared.
@@ -145,16 +146,16 @@ impl ClientHandle<'_> {
         {
             message.properties.subscription_ids.clear();
         }
-        if !self.shared.turn.annotator.on_publish(&mut message, self.conn, wall)
+        if !self.shared.turn.annotator.on_publish(message, self.conn, wall)
             && !std::mem::replace(&mut self.connected().cold.has_ignored_origin_time, true)
         {
             let client_id = self.connected().client_id.clone();
             self.event(Event::OriginTimeIgnored { client_id });
         }
         if acknowledged.is_some() && (message.retain || self.connected().cold.has_met_full_queue) {
-            self.mark_for_refusal(&mut message);
+            self.mark_for_refusal(message);
         }
-        let message = Rc::new(message);
+        let message = shared;
         probe!(ProbeEvent::PublishAccepted { conn: id, payload: message.payload.clone() });
         let is_peer = self.conn.is_peer;
         let receipt = acknowledged.map(|(packet, qos)| match is_peer {
@@ -199,17 +200,17 @@ impl ClientHandle<'_> {
         }
     }
 
-    /// The topic of a PUBLISH, by name or by alias.
-    fn resolve_topic(&mut self, publish: &Publish) -> Result<TopicName, ConnRefusal> {
+    /// Takes the topic of a PUBLISH, by name or by alias.
+    fn take_topic(&mut self, publish: &mut Publish) -> Result<TopicName, ConnRefusal> {
         let limits = self.limits;
-        let max = limits.topic_alias_max;
+        let (max, alias) = (limits.topic_alias_max, publish.properties.topic_alias);
         let out_of_range = |_| {
-            let alias = publish.properties.topic_alias.map_or(0, u16::from);
+            let alias = alias.map_or(0, u16::from);
             ConnRefusal::new(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum")
                 .with_detail(format!("the topic alias is {alias}, but `limits.topic_alias_max` is {max}"))
         };
         let connected = self.connected();
-        match (publish.topic.is_empty(), publish.properties.topic_alias) {
+        match (publish.topic.is_empty(), alias) {
             (true, None) => Err(ConnRefusal::new(
                 ReasonCode::ProtocolError,
                 "PUBLISH has neither a topic name nor a topic alias",
@@ -222,7 +223,7 @@ impl ClientHandle<'_> {
                 ))
             }
             (false, alias) => {
-                let topic = TopicName::of_parsed(publish.topic.clone());
+                let topic = TopicName::of_parsed(std::mem::take(&mut publish.topic));
                 if let Some(alias) = alias {
                     // Do not store a topic that exceeds the limits under the alias; its publish is
                     // refused anyway.
@@ -340,11 +341,11 @@ fn response_kind(packet: PacketId, qos: QoS) -> ResponseKind {
     if qos == QoS::ExactlyOnce { ResponseKind::PubRec(packet) } else { ResponseKind::PubAck(packet) }
 }
 
-/// Builds the message of a PUBLISH. Its strings and payload borrow from the read buffer, so call
+/// Takes the message out of a PUBLISH. Its strings and payload borrow from the read buffer, so call
 /// [`Message::owned`] before storing it.
-fn build_message(publish: Publish, topic: TopicName, publisher: ByteString, now: WallTime) -> Message {
-    let (qos, retain, payload) = (publish.qos, publish.retain, publish.payload);
-    let mut properties = publish.properties;
+fn take_message(publish: &mut Publish, topic: TopicName, publisher: ByteString, now: WallTime) -> Message {
+    let (qos, retain, payload) = (publish.qos, publish.retain, std::mem::take(&mut publish.payload));
+    let mut properties = std::mem::take(&mut publish.properties);
     let expires_at = message::expires_at(now, properties.message_expiry_s.take());
     properties.topic_alias = None;
     Message { topic, payload, qos, retain, properties, publisher, expires_at }

@@ -206,7 +206,10 @@ impl ClientHandle<'_> {
     /// Sends from the session's queues that shard leaders have pushed to this gateway.
     pub(super) fn pump_queue_caches(&mut self) -> Result<(), ConnRefusal> {
         let Some(connected) = self.conn.connected() else { return Ok(()) };
-        let shards: ShardSet = connected.cursors.iter().map(|cursor| cursor.shard).collect();
+        let (limits, id_ranges, window) = (self.limits, self.shared.id_ranges, connected.limits.receive_max);
+        let share = || id_ranges.window_share(window);
+        let busy = connected.cursors.iter().filter(|it| it.needs_pump() || it.is_progress_due(limits, share));
+        let shards: ShardSet = busy.map(|cursor| cursor.shard).collect();
         for shard in shards.iter() {
             let Some(cursor) = self.connected().cursors.get_mut(shard) else { break };
             let Some(mut cache) = cursor.cache.take() else { continue };
@@ -216,10 +219,7 @@ impl ClientHandle<'_> {
                 cursor.cache = Some(cache);
             }
             result?;
-            let (limits, id_ranges) = (self.limits, self.shared.id_ranges);
-            let connected = self.connected();
-            let share = || id_ranges.window_share(connected.limits.receive_max);
-            if connected.cursors.get_mut(shard).is_some_and(|it| it.take_due_progress(limits, share)) {
+            if self.connected().cursors.get_mut(shard).is_some_and(|it| it.take_due_progress(limits, share)) {
                 self.propose_progress();
             }
         }

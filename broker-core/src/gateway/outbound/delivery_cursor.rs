@@ -1,6 +1,6 @@
 //! Delivery cursors: the delivery state of one connection for its session's queue in each shard.
 
-use super::queue_cache::QueueCache;
+use super::queue_cache::{QueueCache, QueueSlice as _};
 use super::window::{InFlightWindow, PacketIdRange};
 use crate::base::ids::{PacketId, QueuePos, ShardId};
 use crate::base::lazy_box::{LazyBox, StaticEmpty};
@@ -120,16 +120,28 @@ impl DeliveryCursor {
         self.requeued.contains(&position) && queued.group.is_none()
     }
 
+    /// Whether a pushed queue has an item to send or to evict, has reached its send limit, or must be unlocked.
+    pub(super) fn needs_pump(&self) -> bool {
+        let has_work = |cache: &QueueCache| !cache.is_empty() || self.window.next() >= cache.send_end();
+        self.lock == LockState::Outdated || self.cache.as_ref().is_some_and(has_work)
+    }
+
     /// Whether acknowledgements must be reported to the shard now, because the acknowledged messages fill a
     /// quarter of the queue's limits, or half of a group member's `share`. The shard counts them as queued
     /// until they are reported.
+    pub(super) fn is_progress_due(&self, limits: &Limits, share: impl FnOnce() -> u64) -> bool {
+        let acknowledged = self.progress.len() as u64;
+        let Some(cache) = self.cache.as_ref().filter(|_| acknowledged > 0) else { return false };
+        acknowledged >= u64::from(limits.queue_messages_max / 4)
+            || cache.unreported_bytes >= limits.queue_bytes_max / 4
+            || (self.has_shared && acknowledged >= share() / 2)
+    }
+
+    /// Like [`DeliveryCursor::is_progress_due`], for a caller that then reports the acknowledgements.
     pub(super) fn take_due_progress(&mut self, limits: &Limits, share: impl FnOnce() -> u64) -> bool {
         let (acknowledged, in_flight) = (self.progress.len() as u64, u64::from(self.window.in_flight()));
-        let Some(cache) = self.cache.as_mut().filter(|_| acknowledged > 0) else { return false };
-        let is_due = acknowledged >= u64::from(limits.queue_messages_max / 4)
-            || cache.unreported_bytes >= limits.queue_bytes_max / 4
-            || (self.has_shared && acknowledged >= share() / 2);
-        if is_due {
+        let is_due = self.is_progress_due(limits, share);
+        if let Some(cache) = self.cache.as_mut().filter(|_| is_due) {
             cache.unreported_bytes = cache.unreported_bytes / (acknowledged + in_flight) * in_flight;
         }
         is_due

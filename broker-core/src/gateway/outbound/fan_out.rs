@@ -13,6 +13,8 @@ use crate::message::Message;
 use crate::shard::session::Subscription;
 use crate::topic::TopicFilter;
 use crate::topic::trie::SubscriptionTrie;
+use std::cell::Cell;
+use std::rc::Rc;
 
 /// How to deliver a message on one connection. Overlapping subscriptions give the highest QoS and
 /// all identifiers. \[MQTT-3.3.4-2, -3\]
@@ -28,10 +30,11 @@ pub(super) struct DeliveryRoute {
     pub(super) subscription_ids: Vec<u32>,
 }
 
-/// Keeps the subscription index consistent with each connected client's own list of subscriptions.
+/// Keeps the subscription index consistent with each connected client's own list of subscriptions. The two share
+/// each entry, because a subscription is activated twice for each of its shards.
 #[derive(Debug, Default)]
 pub(crate) struct FanOut {
-    index: SubscriptionTrie<ConnId, CleanSubscription>,
+    index: SubscriptionTrie<ConnId, Rc<Cell<CleanSubscription>>>,
     /// A buffer that is reused for the routes of each message.
     routes: Vec<DeliveryRoute>,
 }
@@ -46,28 +49,12 @@ impl FanOut {
         filter: &TopicFilter,
         subscription: Subscription,
     ) {
-        let entry = match connected.subscriptions.get(filter) {
-            Some(existing) => CleanSubscription { subscription, ..*existing },
-            None => CleanSubscription::new(subscription),
-        };
-        connected.subscriptions.insert(filter.clone(), entry);
-        self.index.insert(filter, id, entry);
-    }
-
-    /// Activates a subscription for messages from `shard` that arrive by `path`.
-    pub(super) fn activate(
-        &mut self,
-        id: ConnId,
-        connected: &mut ConnectedClient,
-        filter: &TopicFilter,
-        shard: ShardId,
-        path: DeliveryPath,
-    ) {
-        if let Some(entry) = connected.subscriptions.get_mut(filter)
-            && entry.activate(shard, path)
-        {
-            self.index.insert(filter, id, *entry);
+        if let Some(entry) = connected.subscriptions.get(filter) {
+            return entry.set(CleanSubscription { subscription, ..entry.get() });
         }
+        let entry = Rc::new(Cell::new(CleanSubscription::new(subscription)));
+        connected.subscriptions.insert(filter.clone(), entry.clone());
+        self.index.insert(filter, id, entry);
     }
 
     /// Removes a subscription. Returns whether it existed.
@@ -103,6 +90,7 @@ impl FanOut {
             return routes.drain(..);
         }
         self.index.for_each_match(&message.topic, |conn, entry| {
+            let entry = entry.get();
             if !entry.is_active(shard, path) {
                 return;
             }

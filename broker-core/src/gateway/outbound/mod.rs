@@ -90,8 +90,10 @@ impl Gateway {
         shard: ShardId,
         path: DeliveryPath,
     ) {
-        if let Some(connected) = self.conns.connected_mut(id) {
-            self.fan_out.activate(id, connected, filter, shard, path);
+        if let Some(entry) =
+            self.conns.connected(id).and_then(|connected| connected.subscriptions.get(filter))
+        {
+            entry.update(|entry| entry.activated(shard, path));
         }
     }
 

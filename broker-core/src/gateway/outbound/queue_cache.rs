@@ -106,6 +106,10 @@ impl QueueCache {
             self.first = self.first.next();
         }
     }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
 }
 
 impl QueueSlice for QueueCache {

@@ -56,13 +56,18 @@ impl PacketIdRange {
         PacketId::new(self.first + step).expect("the first identifier of a range is at least 1")
     }
 
-    /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
-    /// outside this range.
-    pub(crate) fn position(self, id: PacketId, base: QueuePos) -> Option<QueuePos> {
-        let step = id.get().checked_sub(self.first).filter(|step| *step < self.len)?;
-        let len = u64::from(self.len);
-        let ahead = (u64::from(step) + len - base.0 % len) % len;
-        Some(QueuePos(base.0 + ahead))
+    /// The identifier that follows `id` after `steps` positions, which must not exceed the range's length.
+    fn after(self, id: PacketId, steps: usize) -> PacketId {
+        let (step, len) = (usize::from(id.get() - self.first) + steps, usize::from(self.len));
+        let step =
+            u16::try_from(step.checked_sub(len).unwrap_or(step)).expect("the step is within the range");
+        PacketId::new(self.first + step).expect("the first identifier of a range is at least 1")
+    }
+
+    /// The number of positions from `from` to `id`, or `None` if `id` is outside this range.
+    fn distance(self, from: PacketId, id: PacketId) -> Option<u16> {
+        let (from, id) = (from.get(), self.has(id).then_some(id.get())?);
+        Some(id.checked_sub(from).unwrap_or_else(|| self.len - (from - id)))
     }
 }
 
@@ -93,6 +98,8 @@ pub enum PubRecOutcome {
 pub struct InFlightWindow {
     range: PacketIdRange,
     base: QueuePos,
+    /// The identifier of `base`. Counting from it spares each message the divisions.
+    base_id: PacketId,
     slots: VecDeque<AckState>,
     in_flight: u16,
     /// The number of in-flight QoS 2 messages.
@@ -105,7 +112,8 @@ impl InFlightWindow {
     /// A window that begins at `base`, with nothing sent on this connection. Messages below
     /// `sent_before` may have been sent on an earlier one.
     pub(crate) fn new(range: PacketIdRange, base: QueuePos, sent_before: QueuePos) -> Self {
-        InFlightWindow { range, base, slots: VecDeque::new(), in_flight: 0, in_flight_qos2: 0, sent_before }
+        let (base_id, slots) = (range.id(base), VecDeque::new());
+        InFlightWindow { range, base, base_id, slots, in_flight: 0, in_flight_qos2: 0, sent_before }
     }
 
     /// Returns the lowest position whose delivery is not complete.
@@ -171,7 +179,7 @@ impl InFlightWindow {
 
     /// Returns the packet identifier of the next queue position to send.
     pub(crate) fn next_id(&self) -> PacketId {
-        self.range.id(self.next())
+        self.range.after(self.base_id, self.slots.len())
     }
 
     /// Marks the next queue position as an in-flight PUBLISH, and returns its packet identifier.
@@ -205,7 +213,7 @@ impl InFlightWindow {
 
     /// Handles a PUBREC with a success reason code.
     pub(crate) fn on_pubrec(&mut self, id: PacketId) -> PubRecOutcome {
-        let Some(position) = self.range.position(id, self.base) else { return PubRecOutcome::Unknown };
+        let Some(position) = self.position(id) else { return PubRecOutcome::Unknown };
         let Some((position, slot)) = self.slot(id) else {
             // The PUBREC may acknowledge a message from an earlier connection, which will be
             // resent. Replying that the identifier is unknown would make the client treat the
@@ -264,7 +272,7 @@ impl InFlightWindow {
     }
 
     fn take_next(&mut self, state: AckState) -> PacketId {
-        let id = self.range.id(self.next());
+        let id = self.next_id();
         assert!(
             self.slots.len() < usize::from(self.range.len),
             "a packet identifier would be reused while in flight"
@@ -273,8 +281,13 @@ impl InFlightWindow {
         id
     }
 
+    /// The first position from the base on that maps to `id`.
+    fn position(&self, id: PacketId) -> Option<QueuePos> {
+        Some(QueuePos(self.base.0 + u64::from(self.range.distance(self.base_id, id)?)))
+    }
+
     fn slot(&mut self, id: PacketId) -> Option<(QueuePos, &mut AckState)> {
-        let position = self.range.position(id, self.base)?;
+        let position = self.position(id)?;
         let index = usize::try_from(position.0 - self.base.0).ok()?;
         Some((position, self.slots.get_mut(index)?))
     }
@@ -294,7 +307,7 @@ impl InFlightWindow {
 
     fn trim(&mut self) {
         while self.slots.pop_front_if(|slot| *slot == AckState::Done).is_some() {
-            self.base = self.base.next();
+            (self.base, self.base_id) = (self.base.next(), self.range.after(self.base_id, 1));
         }
     }
 }
@@ -311,14 +324,11 @@ mod tests {
         assert_eq!(low.id(QueuePos(32_767)).get(), 1);
         assert_eq!(high.id(QueuePos(0)).get(), 32_768);
         assert_eq!(high.id(QueuePos(32_766)).get(), 65_534);
-        let base = QueuePos(100_000);
-        assert_eq!(low.position(low.id(QueuePos(100_009)), base), Some(QueuePos(100_009)));
-        assert_eq!(low.position(high.id(QueuePos(100_009)), base), None);
-        assert_eq!(
-            low.position(high.id(QueuePos(0)), base),
-            None,
-            "the identifier belongs to the next range"
-        );
+        for (base, steps) in [(0, 0), (100_000, 9), (32_760, 9), (32_766, 32_766)] {
+            let (from, to) = (low.id(QueuePos(base)), low.id(QueuePos(base + u64::from(steps))));
+            assert_eq!((low.after(from, steps.into()), low.distance(from, to)), (to, Some(steps)));
+            assert_eq!(low.distance(from, high.id(QueuePos(base))), None, "it belongs to the next range");
+        }
         // Three ranges cover the identifier space exactly.
         let last = PacketIdRange::of(2, 3);
         assert_eq!(last.id(QueuePos(21_844)).get(), u16::MAX);

@@ -88,7 +88,9 @@ impl ConnectionTable {
             view: client_view(conn, connected, now),
             keep_alive_s: connected.keep_alive.interval_s(),
             will_topic: connected.will.as_deref(),
-            subscriptions: subscriptions.map(|(filter, one)| (filter, one.subscription.options)).collect(),
+            subscriptions: subscriptions
+                .map(|(filter, one)| (filter, one.get().subscription.options))
+                .collect(),
         })
     }
 }

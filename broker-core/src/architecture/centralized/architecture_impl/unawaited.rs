@@ -37,9 +37,16 @@ impl CentralizedNode {
                     self.last_entry_at = last_entry_at;
                 }
             }
-            ClientIntent::Publish { conn, session, receipt: Some(_), .. } => {
+            ClientIntent::Publish {
+                conn,
+                session,
+                durable,
+                receipt: receipt @ Some(_),
+                inbound,
+                message,
+            } => {
                 self.await_deferred_publishes(conn, session, gateway);
-                self.on_intent(intent, gateway);
+                self.on_publish(conn, session, receipt, inbound.filter(|_| durable), message, gateway);
             }
             ClientIntent::Subscribe { session, durable: false, receipt, subscription_id, filters }
                 if self.would_overtake_publish(&filters) =>

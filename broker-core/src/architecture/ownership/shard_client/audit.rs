@@ -101,7 +101,7 @@ impl ShardClient {
                 ));
             }
             let mut inactive = connected.subscriptions.iter().filter(|(_, subscription)| {
-                !subscription.passing.contains(shard) || !subscription.queued.contains(shard)
+                !subscription.get().passing.contains(shard) || !subscription.get().queued.contains(shard)
             });
             if let Some((filter, _)) =
                 inactive.find(|(filter, _)| self.placement.filter_shards(filter).contains(shard))
