@@ -73,6 +73,12 @@ pub(crate) fn anonymous_memory_bytes() -> Option<u64> {
     resident_and_file_bytes().map(|(resident, file)| resident.saturating_sub(file)).or_else(memory_bytes)
 }
 
+/// The time for which the host's cores have been idle, in sum. `None` on a system without Linux's `/proc`.
+pub(crate) fn host_idle_time() -> Option<std::time::Duration> {
+    let seconds = fs::read_to_string("/proc/uptime").ok()?.split_whitespace().nth(1)?.parse().ok()?;
+    std::time::Duration::try_from_secs_f64(seconds).ok().filter(|idle| !idle.is_zero())
+}
+
 fn resident_and_file_bytes() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
     let bytes =

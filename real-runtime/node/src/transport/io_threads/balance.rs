@@ -12,7 +12,10 @@ const SATURATED_USAGE: f64 = 0.9;
 /// Offloading pays off only if the node's thread and the I/O threads together use at least this
 /// many cores. Below that, either one thread could do the work, or no spare core is available.
 const WORTHWHILE_USAGE_MIN: f64 = 1.1;
-/// Offloading stops after this many consecutive samples below `WORTHWHILE_USAGE_MIN`.
+/// The fraction of a core that other programs must leave to the I/O threads. Handing bytes to another thread costs
+/// about a third of a core, so with less, offloading only adds CPU time and delays those programs.
+const SPARE_USAGE_MIN: f64 = 0.7;
+/// Offloading stops after this many consecutive samples in which it has not paid off.
 const TRIAL_SAMPLES: u32 = 15;
 /// Initial wait, in CPU usage samples, before offloading is tried again after an attempt that did
 /// not raise the combined CPU usage enough. It doubles with each further failed attempt.
@@ -30,6 +33,8 @@ const COOLDOWN_SAMPLES: u32 = 25;
 pub(super) struct LoadBalancer {
     node_thread: CpuUsage,
     io_threads: Vec<CpuUsage>,
+    /// The host's idle time at the last sample, if the decision needed it.
+    idle_time: Option<Duration>,
     state: OffloadState,
     /// Number of CPU usage samples to wait before retrying, the next time offloading is disabled.
     backoff: u32,
@@ -45,8 +50,7 @@ pub(super) struct LoadBalancer {
 enum OffloadState {
     /// Only the node's thread serves sockets. Offloading is not retried for `backoff` samples.
     Disabled { backoff: u32 },
-    /// Offloading is active. `low_samples` counts the consecutive samples below
-    /// `WORTHWHILE_USAGE_MIN`.
+    /// Offloading is active. `low_samples` counts the consecutive samples in which it has not paid off.
     Enabled { low_samples: u32 },
 }
 
@@ -79,6 +83,7 @@ impl LoadBalancer {
         LoadBalancer {
             node_thread,
             io_threads,
+            idle_time: None,
             state,
             backoff: BACKOFF_SAMPLES_MIN,
             latest,
@@ -90,7 +95,7 @@ impl LoadBalancer {
     /// Takes a sample, `time` after the previous one, and plans the next migration. `node_thread`
     /// and `io_threads` are the threads' cumulative CPU times, zero for a thread not yet started.
     /// `left` is the number of sockets that the previous [`MigrationQuota`] allowed but that did not
-    /// move.
+    /// move. `idle_time` reads the cumulative idle time of all cores, if the system reports it.
     ///
     /// The number of sockets to migrate doubles with each sample until the imbalance reverses, and
     /// is then halved, as in a binary search. This balances a thousand sockets in a few seconds,
@@ -101,11 +106,13 @@ impl LoadBalancer {
         node_thread: Duration,
         io_threads: &[Duration],
         left: u32,
+        idle_time: impl FnOnce() -> Option<Duration>,
     ) -> Option<MigrationQuota> {
         self.node_thread.add(time, node_thread);
         self.io_threads.resize(io_threads.len(), CpuUsage::default());
         self.io_threads.iter_mut().zip(io_threads).for_each(|(usage, used)| usage.add(time, *used));
-        self.change_state();
+        let has_spare_core = self.has_spare_core(time, idle_time);
+        self.change_state(has_spare_core);
         if self.cooldown > 0 {
             self.cooldown -= 1;
             return None;
@@ -137,16 +144,32 @@ impl LoadBalancer {
         self.latest
     }
 
-    fn change_state(&mut self) {
-        let all = self.node_thread.share + self.io_threads.iter().map(|usage| usage.share).sum::<f64>();
+    /// Whether other programs have left enough to the I/O threads in the last `time`. Measured only while it matters.
+    fn has_spare_core(&mut self, time: Duration, idle_time: impl FnOnce() -> Option<Duration>) -> bool {
+        let before = self.idle_time.take();
+        if self.node_thread.share < SATURATED_USAGE && matches!(self.state, OffloadState::Disabled { .. }) {
+            return false;
+        }
+        self.idle_time = idle_time();
+        let Some(after) = self.idle_time else { return true };
+        let idle = before.map_or(0.0, |before| after.saturating_sub(before).div_duration_f64(time));
+        idle + self.io_usage() >= SPARE_USAGE_MIN
+    }
+
+    fn io_usage(&self) -> f64 {
+        self.io_threads.iter().map(|usage| usage.share).sum()
+    }
+
+    fn change_state(&mut self, has_spare_core: bool) {
+        let all = self.node_thread.share + self.io_usage();
         self.state = match self.state {
-            OffloadState::Disabled { backoff: 0 } if self.node_thread.share >= SATURATED_USAGE => {
+            OffloadState::Disabled { backoff: 0 } if has_spare_core => {
                 OffloadState::Enabled { low_samples: 0 }
             }
             OffloadState::Disabled { backoff } => {
                 OffloadState::Disabled { backoff: backoff.saturating_sub(1) }
             }
-            OffloadState::Enabled { .. } if all >= WORTHWHILE_USAGE_MIN => {
+            OffloadState::Enabled { .. } if all >= WORTHWHILE_USAGE_MIN && has_spare_core => {
                 self.backoff = 0;
                 OffloadState::Enabled { low_samples: 0 }
             }
@@ -199,6 +222,8 @@ mod tests {
         balance: LoadBalancer,
         /// Number of cores available to all threads together.
         cores: f64,
+        /// The idle time of these cores. `None` if the system does not report it.
+        idle: Option<Duration>,
         moves: u32,
         /// Number of samples at which some socket was offloaded.
         offloaded_samples: u32,
@@ -213,6 +238,7 @@ mod tests {
                 used,
                 balance: LoadBalancer::new(),
                 cores: 9.0,
+                idle: Some(Duration::ZERO),
                 moves: 0,
                 offloaded_samples: 0,
             }
@@ -229,13 +255,17 @@ mod tests {
             let mut left = 0;
             for _ in 0..5 * seconds {
                 let shares = self.shares();
-                let enough = (self.cores / shares.iter().map(|share| share.min(1.0)).sum::<f64>()).min(1.0);
+                let demand: f64 = shares.iter().map(|share| share.min(1.0)).sum();
+                let enough = (self.cores / demand).min(1.0);
+                self.idle =
+                    self.idle.map(|idle| idle + SAMPLE_INTERVAL.mul_f64((self.cores - demand).max(0.0)));
                 for (used, share) in self.used.iter_mut().zip(shares) {
                     *used += SAMPLE_INTERVAL.mul_f64(share.min(1.0) * enough);
                 }
                 self.offloaded_samples +=
                     u32::from(self.sockets[1..].iter().any(|sockets| !sockets.is_empty()));
-                let Some(next) = self.balance.sample(SAMPLE_INTERVAL, self.used[0], &self.used[1..], left)
+                let Some(next) =
+                    self.balance.sample(SAMPLE_INTERVAL, self.used[0], &self.used[1..], left, || self.idle)
                 else {
                     left = 0;
                     continue;
@@ -320,9 +350,19 @@ mod tests {
     #[test]
     fn offloading_backs_off_without_a_spare_core() {
         let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 100], vec![]]);
-        threads.cores = 0.95;
+        (threads.cores, threads.idle) = (0.95, None);
         threads.run(600);
         assert!(threads.offloaded_samples < 150, "{} of 3,000 samples", threads.offloaded_samples);
+    }
+
+    #[test]
+    fn sockets_are_offloaded_only_while_other_programs_leave_a_core() {
+        let mut threads = SimulatedThreads::new(0.3, vec![vec![0.01; 130], vec![]]);
+        for (cores, is_offloaded) in [(1.5, false), (1.9, true), (1.4, false)] {
+            threads.cores = cores;
+            threads.run(10);
+            assert_eq!(!threads.sockets[1].is_empty(), is_offloaded, "{cores} cores");
+        }
     }
 
     #[test]

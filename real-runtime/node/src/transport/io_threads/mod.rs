@@ -25,6 +25,7 @@ mod transfer;
 pub use super::stream::OffloadedSocket;
 pub(crate) use transfer::restore_returned_socket;
 
+use crate::os::host_stats::host_idle_time;
 use crate::transport::offload::OffloadPool;
 use crate::transport::offload::pipe::{
     PIPE_BYTES_MAX, PipeCloseReason, PipeSide, SocketInTransit, SocketPipe, lock,
@@ -124,7 +125,7 @@ impl IoThreads {
             others.push(Duration::ZERO);
         }
         let left = self.next.map_or(0, |next| next.count);
-        self.next = self.balance.sample(elapsed, thread_cpu_time(), &others, left);
+        self.next = self.balance.sample(elapsed, thread_cpu_time(), &others, left, host_idle_time);
         let count = self.next.map_or(0, |next| next.count);
         self.picker.plan(count);
         self.threads.iter_mut().for_each(|io_thread| io_thread.picker.plan(count));
