@@ -2,7 +2,7 @@
 //!
 //! A workload runs at two sizes, and the work of each phase is compared. Work is counted, never timed:
 //! [`check_counts`] counts I/O and event-loop turns, and [`instructions::check`] counts the instructions
-//! of each function, which also shows a scan that causes no I/O.
+//! of each function, which also shows a scan that causes no I/O. Some phases also have a [budget](BUDGETS).
 
 pub(super) mod instructions;
 mod workload;
@@ -11,7 +11,7 @@ use super::{CheckReport, testbed};
 use quorate_testbed::{Config, NodeScheduling, WorkCounters};
 use sim::panics::guarded;
 use sim::scenario::Architecture;
-use workload::PhaseCost;
+use workload::{IDLE, MANY_FILTERS, PhaseCost, VISIT};
 
 /// The two sizes of the workload.
 const SIZES: [usize; 2] = [20, 200];
@@ -30,6 +30,17 @@ const COUNTERS: [CostCounter; 6] = [
     ("frames", 20, |work| work.frames),
     ("frame bytes", 1_000, |work| work.frame_bytes),
     ("client bytes", 100, |work| work.client_bytes),
+];
+
+/// The most work of a phase at the larger size, for costs whose linear growth alone would prove little.
+const BUDGETS: [(&str, &str, u64); 4] = [
+    // A visit takes three entries on three replicas.
+    (VISIT, "log records", 9 * SIZES[1] as u64),
+    (VISIT, "frames", 16 * SIZES[1] as u64),
+    // The filters of one packet share their entries.
+    (MANY_FILTERS, "log records", 20),
+    // Each of three nodes has five ticks, and gets the heartbeats of two peers with each.
+    (IDLE, "turns", 45),
 ];
 
 /// The form of the workload that a seed selects.
@@ -73,7 +84,7 @@ fn compare(variant: WorkloadVariant, small: &[PhaseCost], large: &[PhaseCost]) -
     let lines = vec![format!("{variant:?}, sizes {SIZES:?}"), format!("{:34}{header}", "phase")];
     let mut report = CheckReport { lines, violation: None };
     for (small, large) in small.iter().zip(large) {
-        let growth_max = if small.name.starts_with("an idle second") { IDLE_GROWTH_MAX } else { GROWTH_MAX };
+        let growth_max = if small.name.starts_with(IDLE) { IDLE_GROWTH_MAX } else { GROWTH_MAX };
         let mut line = format!("{:34}", small.name);
         for (name, floor, count) in COUNTERS {
             let (before, after) = (count(&small.work), count(&large.work));
@@ -83,6 +94,13 @@ fn compare(variant: WorkloadVariant, small: &[PhaseCost], large: &[PhaseCost]) -
                     "'{}' takes {before} {name} at size {} and {after} at size {}; expected at most \
                      {growth_max} times as many",
                     small.name, SIZES[0], SIZES[1]
+                ));
+            }
+            let budget = BUDGETS.iter().find(|(phase, counter, _)| (*phase, *counter) == (small.name, name));
+            if let Some((phase, _, max)) = budget.filter(|(.., max)| after > *max) {
+                report.violation.get_or_insert(format!(
+                    "'{phase}' takes {after} {name} at size {}; its budget is {max}",
+                    SIZES[1]
                 ));
             }
         }
@@ -113,6 +131,12 @@ mod tests {
         let expected =
             "'connect' takes 100 frames at size 20 and 9000 at size 200; expected at most 20 times as many";
         assert_eq!(violation("connect", 100, 9_000).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn linear_growth_above_the_budget_fails() {
+        assert_eq!(violation(VISIT, 320, 3_200), None);
+        assert!(violation(VISIT, 330, 3_300).is_some_and(|text| text.ends_with("its budget is 3200")));
     }
 
     #[test]

@@ -2,21 +2,27 @@
 //! also proportional to `size`. So the work of each phase should grow linearly with `size`.
 
 use crate::check::fault_free::testbed::{self, ConnectionEvent};
-use broker_core::FeatureLevel;
-use broker_core::RoutingPolicy;
+use broker_core::broker::Node;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Unsubscribe, Version,
 };
 use broker_core::ids::{ConnId, PacketId};
+use broker_core::internal::admin::browse::NodeBrowser;
 use broker_core::time::Duration;
+use broker_core::view::MonitoringView;
+use broker_core::{FeatureLevel, RoutingPolicy};
 use quorate_testbed::packets::{
-    QOS0, QOS1, QOS2, ack, acknowledgement, disconnect, durable_for, subscription, will, with_will,
+    QOS0, QOS1, QOS2, ack, acknowledgement, clean, disconnect, durable_for, subscription, will, with_will,
 };
 use quorate_testbed::{Config, Testbed, WorkCounters};
 
 const SESSION_EXPIRY_S: u32 = 8;
 const WILL_DELAY_S: u32 = 5;
 const MESSAGE_EXPIRY_S: u32 = 2;
+
+pub(super) const IDLE: &str = "an idle second";
+pub(super) const VISIT: &str = "connect, publish, disconnect";
+pub(super) const MANY_FILTERS: &str = "subscribe, many filters at once";
 
 /// The name of [`end_of_phase`], as a pattern for callgrind.
 pub(super) const END_OF_PHASE: &str = "*end_of_phase*";
@@ -45,10 +51,12 @@ pub(super) fn run(config: Config, size: usize, sequential: usize) -> Vec<PhaseCo
     let hub = workload.connect("hub", u32::MAX, 0);
     workload.subscribe_and_publish(&clean, &durable, hub);
     workload.retain(&clean, &durable, hub);
+    workload.list();
     workload.phase("deferred progress", 0, |workload| workload.wait(1));
-    workload.phase("an idle second", 0, |workload| workload.wait(1));
+    workload.phase(IDLE, 0, |workload| workload.wait(1));
     let (durable, hub) = workload.queue_and_resume(&clean, &durable, hub);
     workload.tear_down(&clean, &durable, hub);
+    workload.visit_and_watch();
     workload.share_a_group();
     workload.phases
 }
@@ -105,6 +113,17 @@ impl CostWorkload {
         self.subscribe_all("subscribe, all retained", &[hub], size, |_| "state/#".to_owned());
     }
 
+    /// Each page of a list has two items, and begins at another one.
+    fn list(&mut self) {
+        self.inspect_all("list, retained", |_, browser, index| {
+            let after = format!("state/{index}/a");
+            browser.retained_after("state/", Some(&after)).flat_map(|shard| shard.take(2)).count()
+        });
+        self.inspect_all("list, sessions", |_, browser, index| {
+            browser.sessions_from(&format!("durable-{index}")).flat_map(|shard| shard.take(2)).count()
+        });
+    }
+
     fn queue_and_resume(
         &mut self,
         clean: &[ConnId],
@@ -145,9 +164,28 @@ impl CostWorkload {
         self.subscribe_all("subscribe, wills", &[hub], 0, |_| "will/#".to_owned());
         self.each("connection loss, clean", size, size, |this, index| this.testbed.close(clean[index]));
         self.each("connection loss, durable", 0, size, |this, index| this.testbed.close(durable[index]));
+        self.inspect_all("metrics, absent devices", |node, _, _| MonitoringView::node(node).shards.len());
         self.phase("delayed wills", size, |this| this.wait(WILL_DELAY_S + 1));
         self.phase("session and retained expiry", 0, |this| this.wait(SESSION_EXPIRY_S - WILL_DELAY_S));
         self.phase("restart", 0, |this| testbed::restart(&mut this.testbed, &[1], FeatureLevel::NEWEST));
+    }
+
+    /// Battery sensors publish one reading in each connection. A dashboard then subscribes to all of them at once.
+    fn visit_and_watch(&mut self) {
+        self.each(VISIT, 0, self.size, |this, index| {
+            let nodes = this.testbed.running();
+            let conn = this.testbed.open(nodes[index % nodes.len()], Version::V5);
+            let reading = Publish { id: Some(this.next_id()), ..message(format!("field/{index}"), QOS1) };
+            let connect = Packet::Connect(Box::new(clean(&format!("sensor-{index}"))));
+            this.testbed.write(conn, &[connect, Packet::Publish(reading), disconnect()]);
+        });
+        let dashboard = self.connect("dashboard", 0, 0);
+        self.phase(MANY_FILTERS, 0, |this| {
+            let filters: Vec<String> = (0..this.size).map(|index| format!("+/{index}")).collect();
+            let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
+            let subscribe = Subscribe { id: this.next_id(), ..subscription(&filters, Default::default()) };
+            this.testbed.write(dashboard, &[Packet::Subscribe(subscribe)]);
+        });
     }
 
     /// No member leaves the group: that takes time linear in its size, which is a documented limitation.
@@ -226,6 +264,19 @@ impl CostWorkload {
             let mut publish = message(index);
             publish.id = (publish.qos != QOS0).then(|| this.next_id());
             this.testbed.write(conns[index], &[Packet::Publish(publish)]);
+        });
+    }
+
+    /// A phase of `size` reads at each node. `read` returns the number of items that it has found.
+    fn inspect_all(&mut self, name: &'static str, read: fn(&Node, &NodeBrowser<'_>, usize) -> usize) {
+        self.phase(name, 0, |this| {
+            let mut found = 0;
+            for (_, node) in this.testbed.nodes() {
+                let browser =
+                    NodeBrowser::of(node, this.testbed.now).expect("the testbed runs the real core");
+                found += (0..this.size).map(|index| read(node, &browser, index)).sum::<usize>();
+            }
+            assert!(found >= this.size, "'{name}' found {found} items in {} reads", this.size);
         });
     }
 
