@@ -132,6 +132,8 @@ impl FeatureLevel {
     pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
     /// One entry carries several changes of a gateway's subscriptions.
     pub(crate) const CLEAN_BATCHES: FeatureLevel = FeatureLevel::SEVENTH;
+    /// The search for a batch of retained messages skips the topics whose last level cannot match.
+    pub(crate) const LAST_LEVEL_SEARCH: FeatureLevel = FeatureLevel::SEVENTH;
     /// A clean session takes no chunk of a migrating one.
     pub(crate) const CLEAN_START_ENDS_MIGRATION: FeatureLevel = FeatureLevel::SEVENTH;
 

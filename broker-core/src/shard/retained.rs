@@ -12,6 +12,7 @@ use super::message_store::MessageStore;
 use super::queue::{Queue, QueueSlot, QueuedMessage};
 use super::retained_cursors::RetainedSource;
 use crate::base::collect::CollectBTree as _;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Offset;
 use crate::base::incremental::{ITEM_WORK, StepBudget};
 use crate::base::shared_map::SharedMap;
@@ -76,8 +77,9 @@ impl RetainedMessages {
         &'a self,
         messages: &'a MessageStore,
         placement: ShardMap,
+        level: FeatureLevel,
     ) -> RetainedSource<'a> {
-        RetainedSource { topics: &self.by_topic, messages, placement }
+        RetainedSource { topics: &self.by_topic, messages, placement, level }
     }
 
     pub(super) fn writes(&self) -> &RetainedWrites {

@@ -13,6 +13,7 @@
 use super::message_store::MessageStore;
 use super::request_id::GatewayId;
 use super::session::Subscription;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Offset, QueuePos, SessionId};
 use crate::base::shared_map::SharedMap;
 use crate::membership::{FilterShards, ShardMap};
@@ -78,6 +79,7 @@ pub(crate) struct RetainedSource<'a> {
     pub(super) topics: &'a RetainedTopics<Offset>,
     pub(super) messages: &'a MessageStore,
     pub(super) placement: ShardMap,
+    pub(super) level: FeatureLevel,
 }
 
 impl RetainedSource<'_> {
@@ -105,7 +107,8 @@ impl RetainedSource<'_> {
         };
         let messages_max = threshold!(RetainedBatchMessages, BATCH_MESSAGES / shards).min(messages_max);
         let (mut offsets, mut bytes) = (Vec::new(), 0);
-        let next = self.topics.scan(filter, from, BATCH_TOPICS / shards, |_, offset| {
+        let uses_last_levels = self.level >= FeatureLevel::LAST_LEVEL_SEARCH;
+        let next = self.topics.scan(filter, from, BATCH_TOPICS / shards, uses_last_levels, |_, offset| {
             let is_full = offsets.len() >= messages_max
                 || (offsets.len() >= BATCH_MESSAGES_MIN && bytes >= BATCH_BYTES / shards as u64);
             if !is_full && includes(*offset) {
@@ -320,15 +323,31 @@ mod tests {
         check_golden_nested("RetainedCursors", &[("state", (readers, state))]);
     }
 
-    #[test]
-    fn search_for_a_rare_match_is_divided_into_bounded_steps() {
+    /// A hundred devices, of which only number 95 has a topic that ends in `a`.
+    fn devices() -> RetainedTopics<u32> {
         let mut topics = RetainedTopics::new();
         for number in 0..100 {
             topics.set(topic(&format!("{number:02}/{}", if number == 95 { "a" } else { "b" })), number);
         }
+        topics
+    }
+
+    #[test]
+    fn search_by_the_last_level_visits_no_other_devices() {
+        let (topics, mut found) = (devices(), Vec::new());
+        let next = topics.scan(&filter("+/a"), None, 3, true, |_, number| {
+            found.push(*number);
+            true
+        });
+        assert_eq!((next, found), (None, vec![95]));
+    }
+
+    #[test]
+    fn search_for_a_rare_match_is_divided_into_bounded_steps() {
+        let topics = devices();
         let (mut next, mut found) = (None, Vec::new());
         for step in 1..=10 {
-            next = topics.scan(&filter("+/a"), next, 10, |_, number| {
+            next = topics.scan(&filter("+/a"), next, 10, false, |_, number| {
                 found.push((step, *number));
                 true
             });

@@ -4,16 +4,21 @@ mod listing;
 
 use super::{TopicFilter, TopicName};
 use crate::base::shared_map::{MapCursor, SharedMap};
+use crc32c::crc32c;
 use serde::Serialize;
 use std::cmp::Ordering;
+use std::fmt;
 
 /// A map from topic names to values that can also be searched by topic filter.
 ///
 /// Topics are sorted level by level, so each subtree is a contiguous range. A search costs one step
-/// per match, plus one seek for each run of non-matching topics, however long the run is.
-#[derive(Clone, Debug, PartialEq)]
+/// per match, plus one seek for each run of non-matching topics, however long the run is. A filter such as
+/// `lab/+/alarm` would need a seek for each device, so a second index finds the next topic that ends in `alarm`.
+#[derive(Clone, PartialEq)]
 pub struct RetainedTopics<V> {
     topics: SharedMap<LevelOrderedTopic, V>,
+    /// The same topics, grouped by [`last_level_hash`].
+    by_last_level: SharedMap<(u32, LevelOrderedTopic), ()>,
 }
 
 /// A topic name that sorts level by level: each topic is directly followed by its descendants.
@@ -23,7 +28,7 @@ pub(crate) struct LevelOrderedTopic(TopicName);
 impl<V> RetainedTopics<V> {
     /// An empty map.
     pub fn new() -> Self {
-        RetainedTopics { topics: SharedMap::new() }
+        RetainedTopics { topics: SharedMap::new(), by_last_level: SharedMap::new() }
     }
 
     /// The value of `topic`.
@@ -35,7 +40,7 @@ impl<V> RetainedTopics<V> {
     /// ignored: the caller must skip shared subscriptions, which get no retained messages.
     /// \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
-        self.scan(filter, None, usize::MAX, |topic, value| {
+        self.scan(filter, None, usize::MAX, true, |topic, value| {
             visit(topic, value);
             true
         });
@@ -43,15 +48,20 @@ impl<V> RetainedTopics<V> {
 
     /// Like [`RetainedTopics::for_each_match`], from the topic `start` on. Stops after `steps_max` topics,
     /// matching or not, or at a topic for which `visit` returns false. Returns the topic at which to resume.
+    ///
+    /// `uses_last_levels` changes only the number of steps, and so the topic at which a bounded search stops.
     pub(crate) fn scan(
         &self,
         filter: &TopicFilter,
         start: Option<&TopicName>,
         steps_max: usize,
+        uses_last_levels: bool,
         mut visit: impl FnMut(&TopicName, &V) -> bool,
     ) -> Option<&TopicName> {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
+        let last_level = levels.last().filter(|last| uses_last_levels && !below && **last != "+");
+        let (hash, mut candidates) = (last_level.map(|last| last_level_hash(last)), None);
         let search = FilterSearch { levels, below };
         let start = start.map_or_else(|| lower_bound(filter), TopicName::as_str);
         let (mut topics, mut from) =
@@ -65,7 +75,15 @@ impl<V> RetainedTopics<V> {
                 SearchStep::SeekTo(prefix, rest) => {
                     from.clear();
                     from.extend([prefix, rest]);
-                    self.topics.seek(&mut topics, |topic| by_levels(topic.0.as_str(), &from));
+                    let mut target = from.as_str();
+                    if let Some(hash) = hash {
+                        let candidates = candidates.get_or_insert_with(|| self.by_last_level.iter());
+                        self.by_last_level.seek(candidates, |(other, topic)| {
+                            other.cmp(&hash).then_with(|| by_levels(topic.0.as_str(), &from))
+                        });
+                        target = candidates.peek_key().filter(|(other, _)| *other == hash)?.1.0.as_str();
+                    }
+                    self.topics.seek(&mut topics, |topic| by_levels(topic.0.as_str(), target));
                 }
             }
         }
@@ -96,13 +114,34 @@ impl<V> RetainedTopics<V> {
 impl<V: Clone> RetainedTopics<V> {
     /// Sets the value of `topic`, and returns the previous value.
     pub fn set(&mut self, topic: TopicName, value: V) -> Option<V> {
-        self.topics.insert(LevelOrderedTopic(topic), value)
+        let topic = LevelOrderedTopic(topic);
+        let before = self.topics.insert(topic.clone(), value);
+        if before.is_none() {
+            self.by_last_level.insert((last_level_hash(topic.0.as_str()), topic), ());
+        }
+        before
     }
 
     /// Removes `topic` and returns its value.
     pub fn remove(&mut self, topic: &TopicName) -> Option<V> {
-        self.topics.remove(&LevelOrderedTopic(topic.clone()))
+        let topic = LevelOrderedTopic(topic.clone());
+        let value = self.topics.remove(&topic)?;
+        self.by_last_level.remove(&(last_level_hash(topic.0.as_str()), topic));
+        Some(value)
     }
+}
+
+/// Omits the second index, which follows from the topics.
+#[expect(clippy::missing_fields_in_debug)]
+impl<V: fmt::Debug> fmt::Debug for RetainedTopics<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RetainedTopics").field("topics", &self.topics).finish()
+    }
+}
+
+/// Hashes the text after the last `/`. Collisions affect the steps of a search, so all replicas need this function.
+fn last_level_hash(topic: &str) -> u32 {
+    crc32c(topic.rsplit_once('/').map_or(topic, |(_, last)| last).as_bytes())
 }
 
 impl<V> Default for RetainedTopics<V> {

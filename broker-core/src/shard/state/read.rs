@@ -177,7 +177,7 @@ impl ShardState {
     }
 
     pub(crate) fn retained_source(&self) -> RetainedSource<'_> {
-        self.topics.retained.source(&self.topics.messages, self.context.placement)
+        self.topics.retained.source(&self.topics.messages, self.context.placement, self.context.level)
     }
 
     /// The position after the last retained message in a session's queue, while its connection must fetch

@@ -36,7 +36,7 @@ impl TopicState {
             return self.retained.matching(filter);
         }
         let (reader, is_reading) = (DestinationQueue::Session(session), self.cursors.end(session).is_some());
-        let source = self.retained.source(&self.messages, context.placement);
+        let source = self.retained.source(&self.messages, context.placement, context.level);
         match source.single_batch(filter) {
             Some(offsets) if !is_reading => return offsets,
             // Queue QoS 0 too. Otherwise the gateway would hold it back, and newer messages could pass it.
@@ -65,7 +65,7 @@ impl TopicState {
         if context.level < FeatureLevel::RETAINED_CURSORS {
             return Some(self.retained.matching(filter));
         }
-        let source = self.retained.source(&self.messages, context.placement);
+        let source = self.retained.source(&self.messages, context.placement, context.level);
         let offsets = source.single_batch(filter);
         let count = offsets.as_ref().map_or(u64::MAX, |offsets| offsets.len() as u64);
         let has_capacity = self.clean_queues.by_gateway()[&gateway].admits_retained(count);
@@ -216,7 +216,7 @@ impl TopicState {
             DestinationQueue::Session(_) => (context.limits.queue_messages_max as usize / 4).max(1),
             DestinationQueue::Clean(..) => usize::MAX,
         };
-        let source = self.retained.source(&self.messages, context.placement);
+        let source = self.retained.source(&self.messages, context.placement, context.level);
         let (offsets, subscription) = self.cursors.next_batch(reader, messages_max, source);
         self.queue_retained(reader, subscription, &offsets, context, effects);
     }
