@@ -4,7 +4,7 @@
 use crate::client::{ClientCommand, ClientContext, ClientFaults, ClientTraffic, SessionStore, SimClient};
 use crate::context::{BrokerTimeScheduler, ClientEvent, SimContext, SimEvent};
 use crate::history::{ClientIndex, ClosedBy};
-use crate::measure::{MeasurementEnvironment, Measurements, TrafficMeter};
+use crate::measure::{MeasurementEnvironment, Measurements};
 use crate::scenario::{ClientSpec, FaultKind, PublishSpec, Scenario, ScriptStep};
 use crate::script::ScriptScheduler;
 use broker_core::ids::{ConnId, NodeId};
@@ -45,8 +45,6 @@ pub(crate) struct SimClients {
     traffic: ClientTraffic,
     /// See [`MeasurementEnvironment::closed_loop`].
     closed_loop: BTreeMap<ClientIndex, (ClientIndex, PublishSpec)>,
-    /// Present in a run that measures performance.
-    pub(crate) meter: Option<TrafficMeter>,
     /// A reusable buffer for the commands that a client emits. It is empty between calls.
     commands: Vec<ClientCommand>,
 }
@@ -72,14 +70,12 @@ impl SimClients {
             script: ScriptScheduler::begin(scenario, context),
             traffic: ClientTraffic::default(),
             closed_loop: BTreeMap::new(),
-            meter: None,
             commands: Vec::new(),
         }
     }
 
     /// Prepares a run that measures performance.
-    pub(crate) fn measure(&mut self, scenario: &Scenario, environment: &MeasurementEnvironment) {
-        self.meter = Some(TrafficMeter::new(scenario, environment));
+    pub(crate) fn measure(&mut self, environment: &MeasurementEnvironment) {
         self.traffic.readings = Some(Vec::new());
         self.closed_loop.clone_from(&environment.closed_loop);
         for (number, library) in &environment.libraries {
@@ -89,11 +85,9 @@ impl SimClients {
         }
     }
 
-    /// Adds the readings and the traffic between sites to `measurements`.
+    /// Adds the readings to `measurements`.
     pub(crate) fn take_measurements(&mut self, measurements: Measurements) -> Measurements {
-        let readings = self.traffic.readings.take().unwrap_or_default();
-        let traffic = self.meter.take().map(|meter| meter.links).unwrap_or_default();
-        Measurements { readings, traffic, ..measurements }
+        Measurements { readings: self.traffic.readings.take().unwrap_or_default(), ..measurements }
     }
 
     /// Schedules the first timer of each client.
@@ -161,9 +155,6 @@ impl SimClients {
         conn: ConnId,
         bytes: &[u8],
     ) {
-        if let Some(meter) = &mut self.meter {
-            meter.on_received(transport.context().core_now(), conn, bytes);
-        }
         self.drive(transport, number, |client, cx| client.on_bytes(cx, conn, bytes));
     }
 
@@ -259,15 +250,6 @@ impl SimClients {
         transport.context().trace("client", &[u64::from(number.0), client.draws()], b"");
         let mut deliveries = 0;
         for command in self.commands.drain(..) {
-            match (&command, &mut self.meter) {
-                (ClientCommand::Open(conn, node), Some(meter)) => {
-                    meter.on_open(transport.context().core_now(), *conn, number, *node);
-                }
-                (ClientCommand::Write(conn, bytes), Some(meter)) => {
-                    meter.on_sent(transport.context().core_now(), *conn, bytes);
-                }
-                _ => {}
-            }
             match command {
                 ClientCommand::Open(conn, node) => transport.open(conn, number, node),
                 ClientCommand::Write(conn, bytes) => transport.write(conn, bytes),

@@ -218,14 +218,7 @@ fn simulate(
     (system.nemesis, system.hooks, system.backup.input) = (extras.nemesis, extras.hooks, extras.backup);
     system.clients.adopt(extras.stores);
     if let Some((environment, _)) = &extras.measured {
-        system.measure(environment);
-        for (from, to, link) in environment.wan.node_links() {
-            let (mut config, delay_us) = (scenario.topology.peers, link.delay.as_micros() as u64);
-            (config.latency_us.min, config.latency_us.max) =
-                (config.latency_us.min + delay_us, config.latency_us.max + delay_us);
-            config.bytes_per_ms = link.bytes_per_ms.unwrap_or(config.bytes_per_ms);
-            world.set_link_config(Node(from), Node(to), config);
-        }
+        system.measure(&mut world, environment);
     }
     let _installed = extras.measured.is_none().then(|| install(system.hooks.clone()));
     let mut crash = match world.run(&mut system) {
@@ -250,7 +243,7 @@ fn simulate(
     }
     (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);
     if let Some((_, measurements)) = extras.measured {
-        *measurements = system.take_measurements();
+        outcome.crash = outcome.crash.or(system.finish_measurements(measurements).err());
     }
     if options.states {
         outcome.states = system.states();

@@ -17,7 +17,7 @@ use crate::clients::{SimClients, Transport};
 use crate::cluster_view::ClusterView;
 use crate::context::{BrokerTimeScheduler, SimContext, SimEvent};
 use crate::history::{ClientIndex, ClosedBy, EventKind};
-use crate::measure::{MeasurementEnvironment, Measurements, Wan};
+use crate::measure::{MeasurementEnvironment, Measurements};
 use crate::run::RunOutcome;
 use crate::scenario::{FaultKind, Scenario};
 use crate::time;
@@ -81,7 +81,8 @@ pub struct ScenarioDriver {
     active: BTreeMap<FaultId, FaultKind>,
     /// The client of each open connection.
     conns: BTreeMap<ConnId, ClientIndex>,
-    wan: Wan,
+    /// Whether the engine has data under way that the clients cannot see, so that the run must not end yet.
+    pub is_engine_busy: bool,
     over: bool,
 }
 
@@ -98,28 +99,17 @@ impl ScenarioDriver {
         context.schedule_faults();
         clients.begin(&mut context);
         let (view, active, conns) = (ClusterView::default(), BTreeMap::new(), BTreeMap::new());
-        ScenarioDriver { scenario, context, clients, view, active, conns, wan: Wan::default(), over: false }
+        ScenarioDriver { scenario, context, clients, view, active, conns, is_engine_busy: false, over: false }
     }
 
     /// Makes this a run that measures performance. Call it before [`ScenarioDriver::advance`].
     pub fn measure(&mut self, environment: &MeasurementEnvironment) {
-        self.clients.measure(&self.scenario, environment);
-        self.wan.clone_from(&environment.wan);
+        self.clients.measure(environment);
     }
 
     /// Takes the readings of a run that measures performance.
     pub fn take_measurements(&mut self) -> Measurements {
         self.clients.take_measurements(Measurements::default())
-    }
-
-    /// Counts a frame between two nodes, in a measured run.
-    pub fn count_frame(&mut self, now: Instant, from: NodeId, to: NodeId, frame: &[u8]) {
-        self.clients.meter.iter_mut().for_each(|meter| meter.on_frame(now, from, to, frame));
-    }
-
-    /// The client whose network faults apply to a connection from `client` to `node`. See [`Wan::uplinks`].
-    pub fn path(&self, client: ClientIndex, node: NodeId) -> ClientIndex {
-        self.wan.path(client, engine_node(&self.scenario, node).0, self.context.core_now())
     }
 
     /// The node that last reported to lead each shard.
@@ -221,7 +211,7 @@ impl ScenarioDriver {
         match due {
             DueEvent::Event(SimEvent::Client(event)) => self.clients.handle(transport, &self.scenario, event),
             DueEvent::Event(SimEvent::QuiescenceCheck) => {
-                let is_settled = self.view.is_settled(&self.scenario);
+                let is_settled = self.view.is_settled(&self.scenario) && !self.is_engine_busy;
                 self.over = self.clients.check_quiescence(transport.context, &self.scenario, is_settled);
             }
             DueEvent::Fault(id, FaultPhase::Ended) => {

@@ -187,7 +187,8 @@ impl<'a> System for BrokerSystem<'a> {
                     && self.alerts.is_settled(world.context.core_now())
                     && self.are_values_settled(world)
                     && self.have_settings_converged()
-                    && self.are_bridges_settled();
+                    && self.are_bridges_settled()
+                    && self.paths.network.as_ref().is_none_or(|network| network.is_idle(world.now()));
                 if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {
                     world.end_run();
                 }
@@ -224,13 +225,13 @@ impl<'a> System for BrokerSystem<'a> {
         if site != self.site(peer) {
             return;
         }
-        let (peer, own) = (self.id(peer), self.id(node));
+        let (sites, peer, own) = (self.paths.crossing(peer, node), self.id(peer), self.id(node));
         if matches!(&event, PeerEvent::Message(frame) if self.on_alert_frame(world, node, peer, frame)) {
             return;
         }
-        match (&event, &mut self.clients.meter) {
-            (PeerEvent::Message(frame), Some(meter)) => {
-                meter.on_frame(world.context.core_now(), peer, own, frame);
+        match (&event, &mut self.paths.network) {
+            (PeerEvent::Message(frame), Some(network)) => {
+                sites.into_iter().for_each(|sites| network.on_frame(world.now(), sites, frame));
             }
             (PeerEvent::Message(frame), None) => {
                 if let Err(violation) = self.loops.on_frame(peer, own, frame) {
@@ -257,11 +258,14 @@ impl<'a> System for BrokerSystem<'a> {
         self.sockets.on_server_event(world.context.core_now(), node, stream, &event);
         let input = match event {
             ServerEvent::Accepted(client) => {
-                let client = self.paths.client(stream, client);
+                let client = ClientIndex(client as u32);
                 self.observe_accept(conn, client);
                 Input::ClientOpened { conn, peer: client.to_string() }
             }
-            ServerEvent::Data(bytes) => Input::ClientBytes { conn, bytes },
+            ServerEvent::Data(bytes) => {
+                self.paths.on_data(world.now(), stream, false, &bytes);
+                Input::ClientBytes { conn, bytes }
+            }
             ServerEvent::Written(bytes) => Input::ClientSent { conn, bytes },
             ServerEvent::Closed => Input::ClientClosed { conn },
             other => unreachable!("the broker has no input for {other:?}"),
@@ -276,10 +280,13 @@ impl<'a> System for BrokerSystem<'a> {
         stream: StreamId,
         event: ClientEvent,
     ) {
+        if let ClientEvent::Data(bytes) = &event {
+            self.paths.on_data(world.now(), stream, true, bytes);
+        }
         if self.bridges.sockets.contains_key(&stream) {
             return self.on_bridge_stream_event(world, stream, event);
         }
-        let (client, conn) = (self.paths.client(stream, client), conn_of(stream));
+        let (client, conn) = (ClientIndex(client as u32), conn_of(stream));
         let streams = &mut StreamTransport(world, &mut self.paths, &mut self.sockets);
         match event {
             ClientEvent::Data(bytes) => self.clients.on_bytes(streams, client, conn, &bytes),

@@ -21,7 +21,7 @@ pub(crate) struct MergeArgs {
 }
 
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, String> {
-    if args.sweep.needs_sweep(0) || args.files.iter().any(|file| SweepResults::is_stored_in(file)) {
+    if args.sweep.needs_sweep() || args.files.iter().any(|file| SweepResults::is_stored_in(file)) {
         if args.output.needs_campaign() {
             return Err("--junit, --verbose, --coverage and --pairs need a campaign".to_owned());
         }

@@ -36,13 +36,6 @@ pub(crate) struct MaybeDefault<T> {
     pub(crate) is_explicit: bool,
 }
 
-impl<T> MaybeDefault<T> {
-    /// The value, if the command line has it.
-    pub(crate) fn explicit(self) -> Option<T> {
-        self.is_explicit.then_some(self.value)
-    }
-}
-
 /// Wraps the values of another parser in [`MaybeDefault`].
 #[derive(Clone)]
 pub(crate) struct MaybeDefaultParser<P>(pub(crate) P);

@@ -1,7 +1,9 @@
-//! Measurements in simulated time: [`compare`] for architectures, [`deployment`] for a user's own
-//! site, and [`failover`] for leader changes.
+//! Measurements of latency, loss and traffic.
+//!
+//! A site file ([`deployment`]) or a scenario file becomes one experiment for each seed. A sweep runs the
+//! experiments of several variants of a file, simulated or on real nodes, and holds their results. A verdict
+//! searches such variants for the cheapest design.
 
-pub mod compare;
 pub mod deployment;
 #[doc(hidden)]
 pub mod docs_report;
@@ -12,3 +14,4 @@ pub(crate) mod real;
 #[cfg(not(madsim))]
 pub(crate) mod recording;
 pub(crate) mod sweep;
+pub(crate) mod verdict;

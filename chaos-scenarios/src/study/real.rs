@@ -1,14 +1,14 @@
 //! Runs experiments on real nodes. The clients, the schedule of faults and the evaluation are those of the
 //! simulation, so any difference in a metric comes from the nodes, their disks or their network.
 
-use super::deployment;
-use super::experiment::{Experiment, IndexedHistory, Metric, READY_MS, RunSample, SiteTraffic};
+use super::experiment::{Experiment, IndexedHistory, Metric, READY_MS, RunMetrics, SiteTraffic};
 use crate::run::engines::measurement::MeasurementSetup;
 use crate::run::engines::process::{self, AbortConditions, ProcessOptions};
 use crate::run::engines::torture::Recipe;
 use crate::run::engines::torture::attach::{Cluster, MeasuredCluster};
 use broker_core::time::Instant;
 use quorate_node::os::limits::raise_open_files;
+use sim::scenario::{FaultKind, Scenario};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -57,15 +57,14 @@ impl RealTestbed {
 
     /// Announces a run. Fails unless the nodes can run the experiment as it is simulated.
     pub(crate) fn plan(&mut self, experiment: &Experiment) -> Result<(), String> {
-        let (scenario, measurement) = (&experiment.scenario, measurement(experiment));
-        if scenario.bridge_count() > 0 {
-            return Err("`bridged` works only in the simulator".to_owned());
-        }
+        let (scenario, measurement) = (&scenario(experiment), measurement(experiment));
         if experiment.environment.election_ticks.is_some() {
             return Err("`election_timeout` works only in the simulator".to_owned());
         }
-        // A failover can leave a client's old socket open, and each pair of nodes has relays.
-        let files = 2 * scenario.clients.len() + 4 * scenario.topology.nodes.len().pow(2) + OTHER_FILES;
+        // A failover can leave a client's old socket open, and relays lead to each node from each node and site.
+        let nodes = scenario.topology.nodes.len();
+        let files =
+            4 * scenario.clients.len() + nodes * (4 * nodes + experiment.map.names.len()) + OTHER_FILES;
         let limit =
             raise_open_files().map_err(|error| format!("cannot raise the limit of open files: {error}"))?;
         if let Some(limit) = limit.filter(|limit| *limit < files as u64) {
@@ -86,40 +85,42 @@ impl RealTestbed {
         experiment: &Experiment,
         stop: &AtomicBool,
     ) -> Result<IndexedHistory, String> {
-        let (scenario, measurement) = (&experiment.scenario, measurement(experiment));
+        let (scenario, measurement) = (&scenario(experiment), measurement(experiment));
         let (mut outcome, measurements) = match self {
             _ if stop.load(Ordering::SeqCst) => return Err("interrupted".to_owned()),
             RealTestbed::Processes(options) => process::measure::run(scenario, measurement, options),
             RealTestbed::Started(recipe) => recipe.measure(scenario, measurement)?,
             RealTestbed::Running(cluster) => cluster.measure(scenario, measurement, stop)?,
         };
-        match outcome.crash.take() {
-            Some(message) => Err(message),
-            None => Ok(experiment.observe(outcome, measurements)),
-        }
-    }
-
-    /// Runs a planned experiment, and returns the metrics that its clients can observe.
-    pub(crate) fn sample(
-        &mut self,
-        experiment: &Experiment,
-        stop: &AtomicBool,
-    ) -> Result<(RunSample, SiteTraffic), String> {
-        let observation = self.run(experiment, stop)?;
+        outcome.crash.take().map_or(Ok(()), Err)?;
+        let observation = experiment.observe(outcome, measurements);
         if observation.clients.iter().all(|client| client.connections.is_empty()) {
             return Err(
                 "the broker accepted no client; a recipe may need `any-login` or `mqtt-5` in `without`"
                     .to_owned(),
             );
         }
-        let (mut sample, traffic) = deployment::sample(experiment, &observation);
-        let has_relays = matches!(self, RealTestbed::Processes(_))
-            && process::measure::uses_relays(&experiment.scenario, measurement(experiment));
-        sample.retain(|metric, _| {
-            !SIMULATED_ONLY.contains(metric) && (has_relays || !LINK_METRICS.contains(metric))
-        });
-        Ok((sample, if has_relays { traffic } else { SiteTraffic::default() }))
+        Ok(observation)
     }
+
+    /// Removes the metrics of a run of `experiment` that these nodes cannot report.
+    pub(crate) fn keep_observable(&self, experiment: &Experiment, metrics: &mut RunMetrics) {
+        let has_relays = matches!(self, RealTestbed::Processes(_))
+            && process::measure::uses_relays(&scenario(experiment), measurement(experiment));
+        for sample in metrics.samples() {
+            sample.retain(|it, _| !SIMULATED_ONLY.contains(it) && (has_relays || !LINK_METRICS.contains(it)));
+        }
+        if !has_relays {
+            metrics.traffic = SiteTraffic::default();
+        }
+    }
+}
+
+/// Omits the fault that gives simulated nodes the default options of real ones.
+fn scenario(experiment: &Experiment) -> Scenario {
+    let mut scenario = experiment.scenario.clone();
+    scenario.faults.retain(|fault| fault.kind != FaultKind::AnnotateMessages { defaults: true });
+    scenario
 }
 
 fn measurement(experiment: &Experiment) -> MeasurementSetup<'_> {

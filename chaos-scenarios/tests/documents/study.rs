@@ -1,7 +1,7 @@
 //! Checks that the report's text matches its data, and that the current broker still reproduces the data.
 
 use super::{hold_file, root};
-use chaos_scenarios::study::compare::{self, ComparisonRow, FaultClass};
+use crate::merge::Sandbox;
 use chaos_scenarios::study::docs_report;
 
 #[test]
@@ -14,20 +14,26 @@ fn pages_show_the_data_and_the_data_supports_each_claim() {
 /// Any change to the broker changes the run of a seed, so the comparison has a tolerance.
 #[test]
 fn the_stored_results_of_the_deciding_faults_still_describe_the_product() {
-    let stored: Vec<ComparisonRow> =
-        serde_json::from_str(include_str!("../../../docs/report/comparison.json")).expect("valid rows");
-    let deciding: Vec<&ComparisonRow> = stored
-        .iter()
-        .filter(|row| matches!(row.setting.fault, FaultClass::NodeLost | FaultClass::SiteCut))
-        .collect();
-    assert_eq!(deciding.len(), 18);
-    let lost = |row: &ComparisonRow| row.figures.lost as f64 / row.figures.published as f64;
-    for stored in deciding {
-        let fresh =
-            compare::estimate(&[stored.setting], None, 4, 1, &mut || {}).expect("the runs end").remove(0).row;
-        assert!(
-            (lost(&fresh) - lost(stored)).abs() <= lost(stored) / 3.0,
-            "run ci/study: {fresh:?} is not {stored:?}"
-        );
+    let mean = |csv: &str, architecture: &str, metric: &str| {
+        let rows = csv.lines().map(|line| Vec::from_iter(line.split(',')));
+        let column =
+            |name| rows.clone().next().and_then(|it| it.iter().position(|it| *it == name)).expect(name);
+        let (key, seed, value) = (column("architecture"), column("seed"), column(metric));
+        let runs = rows.filter(|row| row[key] == architecture && ["0", "1", "2"].contains(&row[seed]));
+        runs.map(|row| row[value].parse::<f64>().expect(metric)).sum::<f64>() / 3.0
+    };
+    for (name, metric, slack) in [("node-lost", "lost_s", 0.0), ("site-cut", "outage_ms", 100.0)] {
+        let (sandbox, report) = (Sandbox::new(), root().join("docs/report"));
+        let read = |file: String| std::fs::read_to_string(report.join(file)).expect("the file exists");
+        sandbox.write("lab.toml", &read(format!("experiments/{name}.toml")));
+        sandbox.expect("chaos compare lab.toml --seeds 3 --csv fresh.csv", 0, &[]);
+        for architecture in ["centralized", "routes", "ownership", "bridged"] {
+            let [stored, fresh] = [read(format!("{name}.csv")), sandbox.read("fresh.csv")]
+                .map(|csv| mean(&csv, architecture, metric));
+            assert!(
+                (fresh - stored).abs() <= stored / 3.0 + slack,
+                "run ci/study: {name}, {architecture}: {fresh} is not {stored}"
+            );
+        }
     }
 }

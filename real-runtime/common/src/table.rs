@@ -1,4 +1,4 @@
-//! Formats tables for a terminal, and as Markdown. The caller escapes untrusted cells.
+//! Formats tables for a terminal, as Markdown and as HTML. For the first two, the caller escapes untrusted cells.
 
 use unicode_width::UnicodeWidthStr as _;
 
@@ -53,6 +53,22 @@ impl Table {
             text.push('\n');
         }
         text
+    }
+
+    /// Formats the table as an HTML element, and escapes its cells.
+    pub fn html(&self) -> String {
+        let mut text = "<table>\n".to_owned();
+        for (number, row) in self.rows.iter().enumerate() {
+            let tag = if number == 0 { "th" } else { "td" };
+            text += "<tr>";
+            for (index, cell) in row.iter().enumerate() {
+                let column = self.columns.get(index).or(self.columns.last());
+                let side = if column.is_some_and(|it| it.is_right_aligned) { "right" } else { "left" };
+                text += &format!("<{tag} style=\"text-align:{side}\">{}</{tag}>", crate::svg::escape(cell));
+            }
+            text += "</tr>\n";
+        }
+        text + "</table>\n"
     }
 
     /// Formats the table as Markdown, which requires a header.

@@ -2,11 +2,12 @@
 //!
 //! They skip the state monitor and the core's audits.
 
+mod link_queue;
 mod traffic;
 mod wan;
 
-pub use traffic::LinkBytes;
-pub(crate) use traffic::TrafficMeter;
+pub use link_queue::ScenarioClock;
+pub use traffic::{LinkBytes, PacketStream, SiteNetwork};
 pub use wan::{SiteLink, Wan};
 
 use crate::history::{ClientIndex, QoS};

@@ -1,11 +1,16 @@
 //! The sites of nodes and clients, and the links between sites.
 
 use crate::history::ClientIndex;
+use crate::scenario::Scenario;
+use broker_core::codec::QoS;
+use broker_core::ids::NodeId;
+use broker_core::internal::bridge::{BridgeConfig, Rule};
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The network between sites, which are numbered from 0.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wan {
     /// The site of each node, in the order of the topology.
     pub node_sites: Vec<usize>,
@@ -13,22 +18,33 @@ pub struct Wan {
     pub client_sites: Vec<usize>,
     /// The times at which a client moves, in order, each with the new site.
     pub moves: BTreeMap<ClientIndex, Vec<(Instant, usize)>>,
-    /// One idle placeholder client for each site but the first. Network faults of that client model the WAN
-    /// link between its site and all lower-numbered sites. If the list is empty, all connections are local.
-    pub uplinks: Vec<ClientIndex>,
-    /// The pairs of sites that have a link of their own, with the lower number first.
+    /// Whether each client reaches every node without crossing a link.
+    pub are_clients_local: bool,
+    /// The links, with the lower site first. Two sites without one are as close as two nodes of one site.
     pub links: BTreeMap<(usize, usize), SiteLink>,
+    /// For each cluster but the first, the filters of the messages that its bridge sends to the first, and of those
+    /// that it fetches. If the list is empty, the bridges are those of the scenario, which the first cluster runs.
+    pub bridge_filters: Vec<[Vec<String>; 2]>,
 }
 
-/// The link between two sites.
-#[derive(Clone, Copy, Debug)]
+/// The link between two sites. The values apply to each direction.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SiteLink {
-    /// The one-way delay that the link adds between two nodes.
+    /// The one-way delay.
     pub delay: Duration,
-    /// The bandwidth between each pair of nodes, in each direction.
-    pub bytes_per_ms: Option<u64>,
-    /// The placeholder client whose network faults apply to the connections of clients and bridges.
-    pub path: ClientIndex,
+    /// The bandwidth, which all nodes, bridges and clients share.
+    pub kbit_per_s: Option<u64>,
+    /// The share of the packets that is lost during the measurement.
+    pub loss_percent: f64,
+    /// The periods in which all packets are lost.
+    pub outages: Vec<Range<Instant>>,
+}
+
+impl SiteLink {
+    /// Whether the link has an outage at the time `at`.
+    pub fn is_down(&self, at: Instant) -> bool {
+        self.outages.iter().any(|outage| outage.contains(&at))
+    }
 }
 
 impl Wan {
@@ -39,32 +55,31 @@ impl Wan {
         past.last().map_or(self.client_sites[client.index()], |(_, site)| *site)
     }
 
-    /// All placeholder clients. A client may be repeated.
-    pub fn placeholders(&self) -> impl Iterator<Item = ClientIndex> {
-        self.uplinks.iter().copied().chain(self.links.values().map(|link| link.path))
+    /// The sites of `client` and of the node at index `node`, if a connection at the time `at` leaves the client's.
+    pub fn crossing(&self, client: ClientIndex, node: usize, at: Instant) -> Option<(usize, usize)> {
+        let to = *self.node_sites.get(node).filter(|_| !self.are_clients_local)?;
+        Some((self.site_at(client, at), to)).filter(|(from, to)| from != to)
     }
 
-    /// Each ordered pair of nodes, by their indices, whose sites have a link of their own.
-    pub fn node_links(&self) -> impl Iterator<Item = (usize, usize, SiteLink)> {
-        let nodes = || self.node_sites.iter().enumerate();
-        nodes().flat_map(move |(from, from_site)| {
-            nodes().filter_map(move |(to, to_site)| Some((from, to, self.link(*from_site, *to_site)?)))
-        })
+    /// The link between two sites, in either order.
+    pub fn link(&self, (one, other): (usize, usize)) -> Option<&SiteLink> {
+        self.links.get(&(one.min(other), one.max(other)))
     }
 
-    /// The client whose network faults apply to a connection that `client` opens at the time `at` to the node
-    /// at index `node`: `client` itself within a site, or else the placeholder client that models the WAN link.
-    pub(crate) fn path(&self, client: ClientIndex, node: usize, at: Instant) -> ClientIndex {
-        if self.uplinks.is_empty() {
-            return client;
-        }
-        match (self.site_at(client, at), self.node_sites[node]) {
-            (from, to) if from == to => client,
-            (from, to) => self.link(from, to).map_or(self.uplinks[from.max(to) - 1], |link| link.path),
-        }
-    }
-
-    fn link(&self, one: usize, other: usize) -> Option<SiteLink> {
-        self.links.get(&(one.min(other), one.max(other))).copied()
+    /// The bridge of [`Wan::bridge_filters`] that `node` runs, if any.
+    ///
+    /// Its addresses are the nodes at the site of node 1, and others only to make up a majority of their cluster. While
+    /// the nodes start, a bridge may settle at any of its addresses, and so on the link to any of their sites.
+    pub fn bridge(&self, scenario: &Scenario, node: NodeId) -> Option<BridgeConfig> {
+        let mut sites = scenario.sites()?;
+        sites.reverse_bridges();
+        let rule =
+            |filter: &String| Rule::new(filter, QoS::ExactlyOnce, "", "").expect("the filter is valid");
+        let filters = self.bridge_filters.get(sites.of(node).checked_sub(1)?)?;
+        let [outgoing, incoming] = filters.each_ref().map(|filters| filters.iter().map(rule).collect());
+        let mut bridge = BridgeConfig { outgoing, incoming, ..scenario.bridges(&sites, node, &[]).pop()? };
+        let at_hub = self.node_sites.iter().take_while(|site| **site == self.node_sites[0]).count();
+        bridge.addresses.truncate(at_hub.max(sites.nodes[0].len() / 2 + 1));
+        Some(bridge)
     }
 }

@@ -34,6 +34,11 @@ impl BridgedSites<'_> {
         self.nodes.iter().position(|site| site.iter().any(|spec| spec.node == node)).unwrap_or(0)
     }
 
+    /// Lets the other end of each bridge run it.
+    pub(crate) fn reverse_bridges(&mut self) {
+        self.bridges.iter_mut().for_each(|bridge| (bridge.from, bridge.to) = (bridge.to, bridge.from));
+    }
+
     /// The MQTT bridges that the cluster with index `site` runs, in the order of its configuration.
     pub(crate) fn bridges_of(&self, site: usize) -> impl Iterator<Item = SiteBridge> {
         self.bridges.iter().copied().filter(move |bridge| bridge.from == site)
@@ -75,10 +80,15 @@ impl Scenario {
 
     /// The MQTT bridges in the configuration of `node` while the operator's `changes` apply. Each lists the
     /// nodes of the remote cluster as addresses.
-    pub(crate) fn bridges(&self, node: NodeId, changes: &[BridgeCommand]) -> Vec<BridgeConfig> {
-        let Some(sites) = self.sites().filter(|_| !changes.contains(&BridgeCommand::Remove)) else {
+    pub(crate) fn bridges(
+        &self,
+        sites: &BridgedSites<'_>,
+        node: NodeId,
+        changes: &[BridgeCommand],
+    ) -> Vec<BridgeConfig> {
+        if changes.contains(&BridgeCommand::Remove) {
             return Vec::new();
-        };
+        }
         let (mut leaving, entering) = self.bridge_rules();
         if changes.contains(&BridgeCommand::Narrow) {
             leaving.pop();

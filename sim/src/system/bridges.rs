@@ -3,7 +3,6 @@
 mod operator;
 
 use super::BrokerSystem;
-use super::streams::conn_of;
 use crate::context::BrokerTimeScheduler as _;
 use crate::history::ClientIndex;
 use crate::world_config::engine_node;
@@ -65,21 +64,15 @@ impl BrokerSystem<'_> {
                     let bridge = bridges[key % bridges.len()];
                     let target = engine_node(self.scenario, sites.nodes[bridge.to][address].node);
                     self.clients.on_bridge_dialled(world.context.core_now());
-                    let stream = world.connect(bridge.client.index(), target);
+                    let crossing = self.paths.crossing(node, target);
+                    let stream = self.paths.connect(world, bridge.client, target, crossing);
                     self.bridges.sockets.insert(stream, (node, socket));
-                    let ends = (self.id(node), sites.nodes[bridge.to][address].node);
-                    if let Some(meter) = &mut self.clients.meter {
-                        meter.on_bridge_dialled(conn_of(stream), ends.0, ends.1);
-                    }
                     let password = Password::new(bridge.client.to_string());
                     self.push_socket_event(world, (node, socket), SocketEvent::Connected(Some(password)));
                 }
                 (SocketCommand::Send(bytes), Some(stream)) => {
                     world.context.trace("bridge send", &[node.0 as u64, stream.0 as u64], &bytes);
                     self.count_bridge_io(node, &bytes);
-                    if let Some(meter) = &mut self.clients.meter {
-                        meter.on_sent(world.context.core_now(), conn_of(stream), &bytes);
-                    }
                     self.push_socket_event(world, (node, socket), SocketEvent::Sent(bytes.len()));
                     world.client_write(stream, bytes);
                 }
@@ -103,9 +96,6 @@ impl BrokerSystem<'_> {
         let event = match event {
             ClientEvent::Data(bytes) => {
                 self.count_bridge_io(owner.0, &bytes);
-                if let Some(meter) = &mut self.clients.meter {
-                    meter.on_received(world.context.core_now(), conn_of(stream), &bytes);
-                }
                 SocketEvent::Received(bytes)
             }
             _ => SocketEvent::Closed("the connection was closed".to_owned()),

@@ -5,31 +5,57 @@ use super::sockets::SocketRecorder;
 use crate::clients::Transport;
 use crate::context::{BrokerTimeScheduler, SimContext};
 use crate::history::ClientIndex;
-use crate::measure::Wan;
+use crate::measure::{PacketStream, SiteNetwork, Wan};
 use crate::scenario::Scenario;
 use crate::world_config::engine_node;
 use broker_core::ids::{ConnId, NodeId};
 use bytes::Bytes;
-use sans_io_sim::world::{StreamId, World};
+use sans_io_sim::world::{StreamId, System, World};
+use sans_io_sim::{Instant, Node};
 use std::collections::BTreeMap;
 
-/// Assigns a network path to each connection.
+/// Sends the traffic between sites over their links, in a run that measures performance.
 pub(super) struct NetworkPaths<'a> {
     scenario: &'a Scenario,
     pub(super) wan: Wan,
-    /// The client of each stream that crosses the WAN. Such streams share the network path of an uplink, so
-    /// the path does not identify the client.
-    remote: BTreeMap<StreamId, ClientIndex>,
+    pub(super) network: Option<SiteNetwork>,
+    /// The streams between sites: the direction towards the node, and that towards the client.
+    remote: BTreeMap<StreamId, [PacketStream; 2]>,
 }
 
 impl<'a> NetworkPaths<'a> {
     pub(super) fn new(scenario: &'a Scenario) -> Self {
-        NetworkPaths { scenario, wan: Wan::default(), remote: BTreeMap::new() }
+        NetworkPaths { scenario, wan: Wan::default(), network: None, remote: BTreeMap::new() }
     }
 
-    /// The client that opened `stream`, which uses the simulated network path with the index `path`.
-    pub(super) fn client(&self, stream: StreamId, path: usize) -> ClientIndex {
-        self.remote.get(&stream).copied().unwrap_or(ClientIndex(path as u32))
+    /// The sites of two nodes, if they differ.
+    pub(super) fn crossing(&self, from: Node, to: Node) -> Option<(usize, usize)> {
+        let site = |node: Node| self.wan.node_sites.get(node.0).copied();
+        site(from).zip(site(to)).filter(|(from, to)| from != to)
+    }
+
+    /// Opens a stream, which leads from the first of `sites` to the second.
+    pub(super) fn connect<S: System>(
+        &mut self,
+        world: &mut World<S>,
+        client: ClientIndex,
+        node: Node,
+        sites: Option<(usize, usize)>,
+    ) -> StreamId {
+        let Some(((from, to), network)) = sites.zip(self.network.as_ref()) else {
+            return world.connect(client.index(), node);
+        };
+        let directions = [(from, to), (to, from)];
+        let stream = world.connect_over(client.index(), node, directions.map(|sites| network.link(sites)));
+        self.remote.insert(stream, directions.map(PacketStream::new));
+        stream
+    }
+
+    /// Counts the bytes that have reached one end of a stream.
+    pub(super) fn on_data(&mut self, now: Instant, stream: StreamId, is_at_client: bool, bytes: &[u8]) {
+        if let Some((network, streams)) = self.network.as_mut().zip(self.remote.get_mut(&stream)) {
+            network.on_mqtt(now, &mut streams[usize::from(is_at_client)], bytes);
+        }
     }
 }
 
@@ -46,12 +72,9 @@ impl Transport for StreamTransport<'_, '_> {
 
     fn open(&mut self, conn: ConnId, client: ClientIndex, node: NodeId) {
         let node = engine_node(self.1.scenario, node);
-        let path = self.1.wan.path(client, node.0, self.0.context.core_now());
-        let stream = self.0.connect(path.index(), node);
+        let sites = self.1.wan.crossing(client, node.0, self.0.context.core_now());
+        let stream = self.1.connect(self.0, client, node, sites);
         self.2.on_open(stream);
-        if path != client {
-            self.1.remote.insert(stream, client);
-        }
         assert_eq!(conn_of(stream), conn, "connections are opened in the order of their numbers");
     }
 

@@ -11,8 +11,8 @@ const SITE: &str = "nodes = 3\nseconds = 10\nshards = 2\nclients = [\
                     { name = 'logger', count = 1, subscribe = ['lab/#'] },\
                     { name = 'sensor', count = 2, publish = 'lab/{n}', every_s = 0.2 }]";
 
-fn compare(dir: &Workdir, keys: &str, on: &str) -> FinishedProcess {
-    dir.write("lab.toml", format!("{keys}\n{SITE}"));
+fn compare(dir: &Workdir, file: &str, on: &str) -> FinishedProcess {
+    dir.write("lab.toml", file);
     let mut command =
         dir.program(chaos_binary(), &format!("compare lab.toml --seeds 1 --json runs.json --on {on}"));
     if on == "process" {
@@ -22,8 +22,12 @@ fn compare(dir: &Workdir, keys: &str, on: &str) -> FinishedProcess {
 }
 
 fn real_metrics(keys: &str, on: &str) -> Value {
+    metrics_of(&format!("{keys}\n{SITE}"), on)
+}
+
+fn metrics_of(file: &str, on: &str) -> Value {
     let dir = Workdir::new();
-    compare(&dir, keys, on).assert_success();
+    compare(&dir, file, on).assert_success();
     let results: Value = serde_json::from_str(&dir.read("runs.json")).expect("the file is JSON");
     assert_eq!(results["runs"][1]["source"], "real");
     results["runs"][1]["metrics"].clone()
@@ -56,6 +60,27 @@ fn every_architecture_runs_with_its_delay_and_its_fault() {
 }
 
 #[test]
+fn a_narrow_link_limits_real_bridges_and_remote_clients() {
+    if !has_loopback_network() {
+        return;
+    }
+    // The sensors at `field` send over 8 kbit/s.
+    let site = "duration = '10s'\nlinks = [{ between = ['campus', 'field'], delay = '20ms', kbit_per_s = 8 }]\nclients = [\
+                { name = 'logger', site = 'campus', subscribe = 'lab/#' },\
+                { name = 'sensor', count = 2, site = 'field', publish = 'lab/{n}', every = '250ms', payload = 120 }]";
+    std::thread::scope(|scope| {
+        for clusters in ["campus", "campus:2/field"] {
+            scope.spawn(move || {
+                let metrics = metrics_of(&format!("clusters = '{clusters}'\n{site}"), "process");
+                let is_limited =
+                    metrics["p99_ms"].as_f64() >= Some(1_000.0) && metrics["undelivered_percent"] == 0.0;
+                assert!(is_limited, "{clusters}: {metrics}");
+            });
+        }
+    });
+}
+
+#[test]
 fn a_lost_node_of_a_recipe_stays_down() {
     if !has_loopback_network() {
         return;
@@ -71,14 +96,14 @@ fn a_lost_node_of_a_recipe_stays_down() {
 #[test]
 fn an_experiment_that_real_nodes_would_change_is_refused() {
     for (keys, on, expected) in [
-        ("architecture = 'bridged'", "process", "`bridged` works only in the simulator"),
+        ("clusters = '1/2/3'", "quorate-cluster", "cannot inject `bridged-sites`"),
         ("election_timeout = '2s'", "process", "`election_timeout` works only in the simulator"),
         ("", "mosquitto", "set `nodes = 1`"),
         ("", "quorate-cluster --capacity", "measure the capacity with --on process"),
-        ("delay = '5ms'", "quorate-cluster", "cannot delay the traffic between sites"),
-        ("loss = 1", "quorate-cluster", "cannot inject `packet-loss`"),
+        ("delay = '5ms'", "quorate-cluster", "cannot delay, limit or lose the traffic between sites"),
+        ("loss = 1", "quorate-cluster", "cannot delay, limit or lose the traffic between sites"),
     ] {
-        let finished = compare(&Workdir::new(), keys, on);
+        let finished = compare(&Workdir::new(), &format!("{keys}\n{SITE}"), on);
         finished.assert_failure(2, expected);
     }
 }

@@ -2,11 +2,18 @@
 
 use crate::cli::print::{note, print, store};
 use crate::run::campaign::result_file::Provenance;
-use crate::study::experiment::Metric;
 use crate::study::experiment::plot::AxisScale;
+use crate::study::experiment::{Breakdown, Metric};
 use crate::study::sweep::{SweepResults, metric_named};
 use clap::Args;
+use quorate_common::escape::shell_word;
+use std::collections::BTreeSet;
 use std::path::Path;
+
+/// The panels of a plot that names no metric, and those of `timeline`.
+const OVERVIEW: [Metric; 4] =
+    [Metric::PeakPacketsPerS, Metric::P99Ms, Metric::FrameKbPerS, Metric::UndeliveredPercent];
+const TIMELINE: [Metric; 2] = [Metric::DeliveredPerS, Metric::MissingReadings];
 
 #[derive(Args)]
 pub(crate) struct SweepOutputArgs {
@@ -19,24 +26,28 @@ pub(crate) struct SweepOutputArgs {
     /// Also draw the sites and the load of their links to FILE, as SVG
     #[arg(long, value_name = "FILE")]
     map: Option<String>,
-    /// Also plot METRIC to METRIC.svg or FILE; can be repeated. With `compare --deployment`, give only FILE
+    /// Also plot METRIC, the `distribution` of the latency or the `timeline` of the run, to METRIC.svg or FILE; can be
+    /// repeated. With only FILE.svg, plot the load, the latency and the loss
     #[arg(long, value_name = "METRIC[=FILE]")]
-    pub(super) plot: Vec<String>,
+    plot: Vec<String>,
     /// Give an experiment's plots a logarithmic y axis
     #[arg(long, requires = "plot")]
     log: bool,
     /// The metrics in an experiment's table; accepts a comma-separated list
     #[arg(long, value_name = "METRIC", value_delimiter = ',', value_parser = metric_named)]
     metric: Vec<Metric>,
+    /// Divide the table, the CSV file and the plots of metrics into parts
+    #[arg(long, value_name = "PART")]
+    by: Option<Breakdown>,
 }
 
 impl SweepOutputArgs {
-    /// Whether an option is set that needs a sweep, given that other results allow `plots_max` plots.
-    pub(crate) fn needs_sweep(&self, plots_max: usize) -> bool {
+    /// Whether an option is set that needs a sweep.
+    pub(crate) fn needs_sweep(&self) -> bool {
         self.csv.is_some()
-            || self.log
+            || self.by.is_some()
             || !self.metric.is_empty()
-            || self.plot.len() > plots_max
+            || !self.plot.is_empty()
             || self.needs_links()
     }
 
@@ -51,7 +62,32 @@ pub(crate) struct OutputOptions<'a> {
     args: &'a SweepOutputArgs,
     json: Option<&'a str>,
     markdown: Option<&'a str>,
-    plots: Vec<(Metric, String)>,
+    html: Option<&'a str>,
+    plots: Vec<PlotRequest>,
+}
+
+struct PlotRequest {
+    metrics: Vec<Metric>,
+    by: Option<Breakdown>,
+    file: String,
+}
+
+impl PlotRequest {
+    fn parse(text: &str, by: Option<Breakdown>) -> Result<Self, String> {
+        let (name, file) = match text.split_once('=') {
+            Some((name, file)) => (name, file.to_owned()),
+            None if text.contains(['.', '/']) => ("", text.to_owned()),
+            None => (text, format!("{text}.svg")),
+        };
+        check_svg("--plot", &file)?;
+        let (metrics, by) = match name {
+            "" => (OVERVIEW.to_vec(), by),
+            "distribution" => (vec![Metric::LatencyMs], Some(Breakdown::Percentile)),
+            "timeline" => (TIMELINE.to_vec(), Some(Breakdown::Second)),
+            _ => (vec![metric_named(name).map_err(|error| format!("--plot METRIC[=FILE]: {error}"))?], by),
+        };
+        Ok(PlotRequest { metrics, by, file })
+    }
 }
 
 impl<'a> OutputOptions<'a> {
@@ -60,34 +96,43 @@ impl<'a> OutputOptions<'a> {
         json: Option<&'a str>,
         markdown: Option<&'a str>,
     ) -> Result<Self, String> {
-        let mut plots = Vec::new();
-        for plot in &args.plot {
-            let default = format!("{plot}.svg");
-            let (metric, file) = plot.split_once('=').unwrap_or((plot, &default));
-            let metric = metric_named(metric).map_err(|error| format!("--plot METRIC[=FILE]: {error}"))?;
-            check_svg("--plot", file)?;
-            plots.push((metric, file.to_owned()));
-        }
+        let plots =
+            args.plot.iter().map(|text| PlotRequest::parse(text, args.by)).collect::<Result<_, _>>()?;
         args.map.iter().try_for_each(|file| check_svg("--map", file))?;
-        let output = OutputOptions { args, json, markdown, plots };
-        for (index, file) in output.files().enumerate() {
+        let output = OutputOptions { args, json, markdown, html: None, plots };
+        output.check_files()?;
+        Ok(output)
+    }
+
+    pub(super) fn set_html(&mut self, file: Option<&'a str>) -> Result<(), String> {
+        self.html = file;
+        self.check_files()
+    }
+
+    fn check_files(&self) -> Result<(), String> {
+        for (index, file) in self.files().enumerate() {
             check_writable(file)?;
-            if output.files().take(index).any(|earlier| earlier == file) {
+            if self.files().take(index).any(|earlier| earlier == file) {
                 return Err(format!("two options write {file}; give each its own file"));
             }
         }
-        Ok(output)
+        Ok(())
     }
 
     /// Whether the table or a plot is asked to show `metric`.
     pub(super) fn shows(&self, metric: Metric) -> bool {
-        self.args.metric.contains(&metric) || self.plots.iter().any(|(plotted, _)| *plotted == metric)
+        self.args.metric.contains(&metric) || self.plots.iter().any(|plot| plot.metrics.contains(&metric))
+    }
+
+    /// The breakdowns that the runs must keep.
+    pub(super) fn breakdowns(&self) -> Vec<Breakdown> {
+        Vec::from_iter(BTreeSet::from_iter(self.plots.iter().filter_map(|plot| plot.by).chain(self.args.by)))
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &str> {
-        let plots = self.plots.iter().map(|(_, file)| file.as_str());
+        let plots = self.plots.iter().map(|plot| plot.file.as_str());
         let SweepOutputArgs { csv, links, map, .. } = self.args;
-        [self.json, self.markdown, csv.as_deref(), links.as_deref(), map.as_deref()]
+        [self.json, self.markdown, self.html, csv.as_deref(), links.as_deref(), map.as_deref()]
             .into_iter()
             .flatten()
             .chain(plots)
@@ -106,19 +151,24 @@ impl<'a> OutputOptions<'a> {
         provenance: Option<&Provenance>,
         notes: &[String],
     ) -> Result<u8, String> {
-        let table = results.table(&self.args.metric);
-        let legend = notes.iter().fold(results.legend(&self.args.metric), |text, note| text + note + "\n");
-        let mut outcomes = vec![
-            provenance.map_or(Ok(()), |provenance| self.save(results, provenance)),
-            store(self.args.csv.as_deref(), || results.csv()),
+        let mut outcomes = vec![provenance.map_or(Ok(()), |provenance| self.save(results, provenance))];
+        let split = |by: Option<Breakdown>| by.map_or_else(|| Ok(results.clone()), |by| results.split(by));
+        // The runs are reported even if they have no parts.
+        let shown = split(self.args.by).inspect_err(|error| outcomes.push(Err(error.clone())));
+        let (shown, chosen) = (shown.as_ref().unwrap_or(results), &self.args.metric);
+        let notes = String::from_iter(notes.iter().map(|note| format!("{note}\n")));
+        let command = Vec::from_iter(std::env::args().skip(1).map(|word| shell_word(&word))).join(" ");
+        outcomes.extend([
+            store(self.args.csv.as_deref(), || shown.csv()),
             store(self.args.links.as_deref(), || results.links_csv()),
             store(self.args.map.as_deref(), || results.map()),
-            store(self.markdown, || Ok(format!("{}\n{legend}", table.markdown()))),
-            print(&format!("{}\n{legend}", table.text())),
-        ];
+            store(self.markdown, || Ok(shown.markdown(chosen) + &notes)),
+            store(self.html, || Ok(shown.html(chosen, &format!("chaos {command}")))),
+            print(&(shown.text(chosen) + &notes)),
+        ]);
         let scale = if self.args.log { AxisScale::Logarithmic } else { AxisScale::Linear };
         outcomes.extend(
-            self.plots.iter().map(|(metric, file)| store(Some(file), || results.plot(*metric, scale))),
+            self.plots.iter().map(|it| store(Some(&it.file), || split(it.by)?.plot(&it.metrics, scale))),
         );
         let errors: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
         if !errors.is_empty() {
@@ -153,7 +203,7 @@ fn check_svg(option: &str, file: &str) -> Result<(), String> {
 }
 
 /// Fails if `file` could not be written after the runs. Changes nothing.
-pub(super) fn check_writable(file: &str) -> Result<(), String> {
+fn check_writable(file: &str) -> Result<(), String> {
     let path = Path::new(".").join(file);
     if path.is_dir() {
         return Err(format!("cannot write '{file}': it is a directory"));

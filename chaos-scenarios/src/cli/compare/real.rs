@@ -4,7 +4,7 @@ use super::CompareArgs;
 use crate::cli::consent;
 use crate::cli::interrupt::{self, STOP_REQUESTED};
 use crate::run::engines::torture::report::plain_lines;
-use crate::study::experiment::{Metric, RunSample, SiteTraffic};
+use crate::study::experiment::{Breakdown, Metric, RunMetrics};
 use crate::study::real::RealTestbed;
 use crate::study::sweep::{SweepPlan, SweepPoint};
 use std::fs::File;
@@ -55,8 +55,13 @@ impl RealNodeRunner {
     }
 
     /// Measures one seed. An error on a running cluster stops the sweep, because a fault may remain.
-    pub(super) fn measure(&self, point: &SweepPoint, seed: u64) -> Result<(RunSample, SiteTraffic), String> {
-        self.run(point, seed).map_err(|error| plain_lines(&error)).inspect_err(|error| {
+    pub(super) fn measure(
+        &self,
+        point: &SweepPoint,
+        seed: u64,
+        by: &[Breakdown],
+    ) -> Result<RunMetrics, String> {
+        self.run(point, seed, by).map_err(|error| plain_lines(&error)).inspect_err(|error| {
             if self.lock.is_some() {
                 self.fatal.get_or_init(|| error.clone());
                 interrupt::stop();
@@ -73,14 +78,14 @@ impl RealNodeRunner {
         }
     }
 
-    fn run(&self, point: &SweepPoint, seed: u64) -> Result<(RunSample, SiteTraffic), String> {
+    fn run(&self, point: &SweepPoint, seed: u64, by: &[Breakdown]) -> Result<RunMetrics, String> {
         let mut testbed = self.testbed.lock().expect("no run has panicked");
-        let (mut sample, traffic) =
-            point.measure(seed, |experiment| testbed.sample(experiment, &STOP_REQUESTED))?;
+        let mut metrics = point.measure(seed, by, |experiment| testbed.run(experiment, &STOP_REQUESTED))?;
+        testbed.keep_observable(&point.experiment(seed), &mut metrics);
         if self.measures_capacity {
             let saturated = testbed.run(&point.experiment(seed).saturated()?, &STOP_REQUESTED)?;
-            sample.insert(Metric::CapacityPerS, saturated.capacity_per_s()?);
+            metrics.sample.insert(Metric::CapacityPerS, saturated.capacity_per_s()?);
         }
-        Ok((sample, traffic))
+        Ok(metrics)
     }
 }

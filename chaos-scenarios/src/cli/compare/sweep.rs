@@ -1,23 +1,28 @@
-//! `chaos compare FILE`: validates a sweep, and executes its runs or a part of them.
+//! `chaos compare`: validates a sweep, and executes its runs or a part of them.
 
 use super::CompareArgs;
 use super::output::OutputOptions;
 #[cfg(not(madsim))]
 use super::real::RealNodeRunner;
 use crate::cli::print::note;
-use crate::cli::progress::runs_bar;
+use crate::cli::progress::{runs_bar, styled_bar};
 use crate::cli::{INTERRUPTED, VERSION, interrupt};
 use crate::run::campaign::manifest::{CampaignManifest, CampaignPart, ScenarioFileHash, hash_file};
 use crate::run::campaign::result_file::Provenance;
-use crate::study::experiment::{Metric, RunSample, SiteTraffic};
+use crate::study::experiment::{Experiment, Metric, RunMetrics, SiteTraffic, calibrated_costs, read_costs};
 use crate::study::sweep::{Axis, RunSource, SweepPlan, SweepPoint, SweepResults, SweepRun};
+use crate::study::verdict::{SearchBudget, verdict};
 use quorate_common::duration;
 use sans_io_sim::search::in_order;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const DEFAULT_SEEDS: u64 = 5;
+/// The default numbers of seeds with a file and without one.
+const FILE_SEEDS: u64 = 5;
+const COMPARISON_SEEDS: u64 = 8;
+/// A deployment whose runs need more memory gets one seed by default.
+const SMALL_RUN_BYTES: f64 = 150e6;
 /// The results of this many runs fit in one result file.
 const RUNS_MAX: u64 = 200_000;
 /// The interval of progress lines and checkpoints. It doubles each time, up to `INTERVAL_MAX`.
@@ -36,14 +41,11 @@ struct Sweep<'a> {
     manifest: Option<CampaignManifest>,
 }
 
-pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
-    let output = OutputOptions::new(&args.output, args.json.as_deref(), args.markdown.as_deref())?;
+pub(super) fn run(args: &CompareArgs, output: &OutputOptions<'_>) -> Result<u8, String> {
     if output.shows(Metric::CapacityPerS) && !args.capacity {
         return Err("capacity_per_s needs a saturated cluster; add --capacity".to_owned());
     }
-    let parse = |text: &String| Axis::parse(text).map_err(|error| format!("--vary {text}: {error}"));
-    let axes = varied(args).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let plan = SweepPlan::read(&args.files, &axes, args.read_costs()?)?;
+    let plan = plan(args)?;
     if let Some(file) = output.files().find(|file| inputs(args, &plan).any(|input| is_same_file(input, file)))
     {
         return Err(format!("{file} is an input; write the results to another file"));
@@ -63,26 +65,41 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     let manifest =
         args.json.as_ref().map(|_| manifest(args, &plan)).transpose().map_err(|error| error.to_string())?;
     let mut sweep =
-        Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(&commit()), manifest };
+        Sweep { args, plan: &plan, output, tasks, results: plan.empty_results(&commit()), manifest };
     sweep.resume()?;
+    let breakdowns = output.breakdowns();
     let simulate = |point: &SweepPoint, seed: u64| {
-        let (mut sample, traffic) = point.simulate(seed)?;
+        let mut metrics = point.measure(seed, &breakdowns, Experiment::run)?;
         if args.capacity {
-            sample.insert(Metric::CapacityPerS, point.experiment(seed).saturated()?.run()?.capacity_per_s()?);
+            metrics
+                .sample
+                .insert(Metric::CapacityPerS, point.experiment(seed).saturated()?.run()?.capacity_per_s()?);
         }
-        Ok::<_, String>((sample, traffic))
+        Ok::<_, String>(metrics)
     };
     #[cfg(not(madsim))]
     if let Some(on) = &args.on {
         let real = RealNodeRunner::prepare(on, args, &plan, &sweep.tasks)?;
         sweep.execute(RunSource::Simulated, jobs, &simulate)?;
         // Concurrent runs would disturb each other's latencies.
-        let executed = sweep.execute(RunSource::Real, 1, &|point, seed| real.measure(point, seed));
-        return real.finish(executed.and_then(|()| sweep.finish()));
+        let executed =
+            sweep.execute(RunSource::Real, 1, &|point, seed| real.measure(point, seed, &breakdowns));
+        return real.finish(executed.and_then(|()| sweep.finish(jobs)));
     }
     interrupt::install_handlers()?;
     sweep.execute(RunSource::Simulated, jobs, &simulate)?;
-    sweep.finish()
+    sweep.finish(jobs)
+}
+
+fn plan(args: &CompareArgs) -> Result<SweepPlan, String> {
+    let costs = args.costs.as_deref().map_or_else(|| Ok(calibrated_costs()), read_costs)?;
+    let parse = |text: &String| Axis::parse(text).map_err(|error| format!("--vary {text}: {error}"));
+    let axes = varied(args).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    match (&args.files[..], &args.deployment[..]) {
+        ([], []) => SweepPlan::of_comparison(args.quick, costs),
+        (files, []) => SweepPlan::read(files, &axes, costs),
+        (_, files) => SweepPlan::read(files, &axes, costs)?.of_deployments(),
+    }
 }
 
 /// The commit of this build, or its version if it was built outside a checkout. As in `git describe`, a `g`
@@ -112,22 +129,33 @@ fn is_same_file(input: &Path, output: &str) -> bool {
 fn inputs<'a>(args: &'a CompareArgs, plan: &'a SweepPlan) -> impl Iterator<Item = &'a Path> {
     // A built-in recipe is no file.
     let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new).filter(|it| it.is_file());
-    args.files.iter().chain(&args.costs).map(PathBuf::as_path).chain(recipe).chain(plan.included_files())
+    args.files
+        .iter()
+        .chain(&args.deployment)
+        .chain(&args.costs)
+        .map(PathBuf::as_path)
+        .chain(recipe)
+        .chain(plan.included_files())
 }
 
-fn seeds(args: &CompareArgs) -> u64 {
-    args.seeds.explicit().unwrap_or(DEFAULT_SEEDS)
+fn seeds(args: &CompareArgs, plan: &SweepPlan) -> u64 {
+    let is_large = |point: &SweepPoint| point.run_bytes(SMALL_RUN_BYTES).is_err();
+    args.seeds.unwrap_or_else(|| match (args.files.is_empty(), args.deployment.is_empty()) {
+        (true, true) => COMPARISON_SEEDS,
+        (true, false) if plan.points.iter().any(is_large) => 1,
+        _ => FILE_SEEDS,
+    })
 }
 
 /// Deals the seeds of each point to the parts in turn, which balances their work. A part runs in the order
 /// of the seeds, so that an interrupted sweep covers all points.
 fn tasks(args: &CompareArgs, plan: &SweepPlan) -> Result<Vec<(usize, u64)>, String> {
-    let (points, first) = (plan.points.len(), args.seed.unwrap_or(0));
+    let (points, first, seeds) = (plan.points.len(), args.seed.unwrap_or(0), seeds(args, plan));
     let seeds_max = RUNS_MAX / points as u64;
-    if !(1..=seeds_max).contains(&seeds(args)) {
+    if !(1..=seeds_max).contains(&seeds) {
         return Err(format!("--seeds must be at least 1, and give at most {RUNS_MAX} runs in all"));
     }
-    let end = first.checked_add(seeds(args)).ok_or("--seed is too large")?;
+    let end = first.checked_add(seeds).ok_or("--seed is too large")?;
     let (part, parts) = args.shard.unwrap_or((1, 1));
     let all = (0..points).flat_map(|point| (first..end).map(move |seed| (point, seed)));
     let mut tasks: Vec<_> = all.skip(part - 1).step_by(parts).collect();
@@ -139,17 +167,21 @@ fn tasks(args: &CompareArgs, plan: &SweepPlan) -> Result<Vec<(usize, u64)>, Stri
 fn manifest(args: &CompareArgs, plan: &SweepPlan) -> std::io::Result<CampaignManifest> {
     let mut manifest = CampaignManifest::of_this_build()?;
     manifest.sweep.extend(args.files.iter().map(|file| file.display().to_string()));
+    manifest
+        .sweep
+        .extend(args.deployment.iter().flat_map(|it| ["--deployment".to_owned(), it.display().to_string()]));
+    manifest.sweep.extend(args.quick.then(|| "--quick".to_owned()));
     manifest.sweep.extend(args.capacity.then(|| "--capacity".to_owned()));
     manifest.sweep.extend(varied(args).into_iter().flat_map(|axis| ["--vary".to_owned(), axis]));
     let options = [
-        ("seeds", Some(seeds(args).to_string())),
+        ("seeds", Some(seeds(args, plan).to_string())),
         ("seed", args.seed.filter(|seed| *seed > 0).map(|seed| seed.to_string())),
         ("costs", args.costs.as_ref().map(|file| file.display().to_string())),
         ("on", args.on.clone()),
     ];
     manifest.options.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
     let hash = inputs(args, plan).map(hash_file).collect::<Result<Vec<_>, _>>()?.join("+");
-    manifest.scenario_file = Some(ScenarioFileHash { path: args.files[0].display().to_string(), hash });
+    manifest.scenario_file = Some(ScenarioFileHash { path: plan.points[0].path.display().to_string(), hash });
     Ok(manifest)
 }
 
@@ -180,7 +212,7 @@ impl Sweep<'_> {
         &mut self,
         source: RunSource,
         jobs: usize,
-        measure: &(impl Fn(&SweepPoint, u64) -> Result<(RunSample, SiteTraffic), String> + Sync),
+        measure: &(impl Fn(&SweepPoint, u64) -> Result<RunMetrics, String> + Sync),
     ) -> Result<(), String> {
         let known: BTreeSet<_> = self.results.runs.iter().map(SweepRun::id).collect();
         let ids = self.tasks.iter().map(|&(point, seed)| (point, seed, source));
@@ -188,11 +220,12 @@ impl Sweep<'_> {
         let keeps_traffic = self.args.output.needs_links();
         let perform = |&(point, seed, _): &(usize, u64, RunSource)| {
             let named = |error: String| format!("{}, seed {seed}: {error}", points[point].name);
-            let (metrics, traffic) = match measure(&points[point], seed) {
-                Ok((metrics, traffic)) => (Ok(metrics), keeps_traffic.then_some(traffic)),
-                Err(error) => (Err(named(error)), None),
-            };
-            SweepRun::new((point, seed, source), metrics).with_traffic(traffic)
+            let mut result = measure(&points[point], seed).map_err(named);
+            result
+                .iter_mut()
+                .filter(|_| !keeps_traffic)
+                .for_each(|metrics| metrics.traffic = SiteTraffic::default());
+            SweepRun::new((point, seed, source), result)
         };
         let bar = runs_bar(ids.len() as u64);
         bar.tick();
@@ -225,13 +258,23 @@ impl Sweep<'_> {
         saved
     }
 
-    fn finish(mut self) -> Result<u8, String> {
+    /// Adds the verdicts, and reports the results.
+    fn finish(mut self, jobs: usize) -> Result<u8, String> {
+        let (first_seed, seeds) = (self.args.seed.unwrap_or(0), seeds(self.args, self.plan));
+        for (section, point) in self.results.sections.iter_mut().zip(&self.plan.deployments) {
+            let bar = styled_bar(0, "{spinner} searching for the cheapest design, {elapsed}");
+            bar.enable_steady_tick(Duration::from_millis(200));
+            section.verdict =
+                Some(verdict(point, SearchBudget { first_seed, seeds, jobs, goes_on: interrupt::goes_on }));
+            bar.finish_and_clear();
+        }
         self.results.runs.sort_by_key(SweepRun::id);
         let (runs, planned) = (self.results.runs.len(), self.planned_runs());
         let early = (runs < planned).then(|| format!("stopped early: these are {runs} of {planned} runs"));
         let status = self.output.report(&self.results, self.provenance().as_ref(), early.as_slice())?;
         Ok(match (early, self.args.batch) {
             (Some(_), _) => INTERRUPTED,
+            _ if !self.plan.deployments.is_empty() && !interrupt::goes_on() => INTERRUPTED,
             (None, true) => 0,
             (None, false) => status,
         })

@@ -36,6 +36,7 @@ mod values;
 
 pub(crate) use faults::{broker_options, kinds as fault_kinds, parameters as fault_parameters};
 #[doc(inline)]
+pub(crate) use numbers::parse_size;
 pub use quorate_common::escape::shell_argument;
 
 use crate::generate::families::{ScenarioFamily, ScenarioTemplate as _};

@@ -37,6 +37,11 @@ pub(super) const MILLIS: NumberCodec = NumberCodec::time(MILLISECOND);
 /// An MQTT interval in seconds, such as a session expiry, which may be longer than any run.
 pub(super) const SECONDS: NumberCodec = NumberCodec::time(SECOND).at_most(u32::MAX as i128);
 
+/// Parses a size such as `4KiB`.
+pub(crate) fn parse_size(text: &str) -> Result<i128, String> {
+    BYTES.parse(text)
+}
+
 /// A type that is stored as a whole number.
 pub(super) trait TomlInteger: Sized {
     const MAX: i128;

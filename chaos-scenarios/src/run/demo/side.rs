@@ -65,7 +65,7 @@ impl DemoCluster {
                 if to != from {
                     let listener = TokioNet.bind(ANY_PORT).await?;
                     let target = std::mem::replace(&mut address, listener.local_addr()?);
-                    relays.open(*from, *to, listener, target);
+                    relays.open(*from, *to, listener, target, None);
                 }
                 members.push(address);
             }

@@ -3,8 +3,9 @@
 
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
+use sim::measure::Wan;
 use sim::scenario_driver::LinkFaults;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The default adds nothing.
 #[derive(Debug, Default, PartialEq)]
@@ -14,8 +15,8 @@ pub(super) struct EmulationSettings {
     /// The one-way delay between nodes.
     pub(super) peer_delay: Duration,
     pub(super) peer_bytes_per_ms: Option<u64>,
-    /// The additional delay and the bandwidth from one node to a node at another site.
-    pub(super) site_links: BTreeMap<(NodeId, NodeId), (Duration, Option<u64>)>,
+    /// The links whose outages stall the clients, for an engine that has no relays between sites.
+    pub(super) unrelayed: Wan,
     /// The nodes without power. The kernel closes the sockets of a killed process, which nobody may notice.
     pub(super) silent: BTreeSet<NodeId>,
 }
@@ -36,22 +37,17 @@ impl EmulationSettings {
         }
     }
 
-    /// Like [`EmulationSettings::of`], and also emulates the links between sites.
+    /// Emulates only the outages of the links between sites.
     #[cfg(not(madsim))]
-    pub(super) fn with_sites(topology: &sim::scenario::Topology, wan: &sim::measure::Wan) -> Self {
-        let id = |index: usize| topology.nodes[index].node;
-        let links =
-            wan.node_links().map(|(from, to, link)| ((id(from), id(to)), (link.delay, link.bytes_per_ms)));
-        EmulationSettings { site_links: links.collect(), ..EmulationSettings::of(topology) }
+    pub(super) fn outages_of(wan: &Wan) -> Self {
+        EmulationSettings { unrelayed: wan.clone(), ..EmulationSettings::default() }
     }
 
     /// Adds the emulated effects to the `faults` of a link.
     pub(super) fn link(&self, from: NodeId, to: NodeId, mut faults: LinkFaults) -> LinkFaults {
-        let (delay, bytes_per_ms) = self.site_links.get(&(from, to)).copied().unwrap_or_default();
-        faults.extra += self.peer_delay + delay;
+        faults.extra += self.peer_delay;
         faults.blocked |= self.silent.contains(&from) || self.silent.contains(&to);
-        faults.bytes_per_ms =
-            faults.bytes_per_ms.into_iter().chain(self.peer_bytes_per_ms).chain(bytes_per_ms).min();
+        faults.bytes_per_ms = faults.bytes_per_ms.into_iter().chain(self.peer_bytes_per_ms).min();
         faults
     }
 }

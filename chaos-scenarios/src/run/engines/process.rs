@@ -8,6 +8,7 @@
 //! ```
 //! Runs are not deterministic.
 
+mod client_addresses;
 mod files;
 mod frame_reader;
 mod log_parser;
@@ -17,6 +18,7 @@ mod operator;
 mod reconnect_loop;
 pub(in crate::run) mod relay;
 mod setup;
+mod site_links;
 pub(super) mod volume;
 
 pub(crate) use files::check_file;
@@ -32,6 +34,7 @@ use crate::run::campaign::{self, PlannedRun};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
+use client_addresses::ClientAddresses;
 use measure::CpuQuotas;
 use nodes::{ProcessNode, ProcessNodeState, ProcessNodes};
 use operator::MembershipOperator;
@@ -42,8 +45,10 @@ use quorate_process::loopback::free_net;
 use quorate_process::{Cluster, FakeClock};
 use relay::LinkRelays;
 use sim::RunOutcome;
+use sim::history::ClientIndex;
 use sim::scenario::{FaultKind, Scenario};
 use sim::scenario_driver::EngineCommand;
+use site_links::{Protocol, SiteLinks, SiteRoute};
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::net::Ipv4Addr;
@@ -148,25 +153,25 @@ fn perform_with(
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
     let (clock, start) = (begun.clone(), MeasurementSetup::start_of(measurement));
     let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
-    let run_context = RunContext::new(scenario.clone(), events, now);
+    let run_context = RunContext::new(scenario.clone(), events, now.clone());
     if let Some(measurement) = measurement {
-        run_context.measure(
-            measurement.environment,
-            EmulationSettings::with_sites(&scenario.topology, &measurement.environment.wan),
-        );
+        run_context.measure(measurement.environment, EmulationSettings::of(&scenario.topology));
     }
+    let relayed = measurement.filter(|it| measure::uses_relays(scenario, *it));
+    let links = relayed.map(|it| Rc::new(SiteLinks::new(scenario, it.environment, Rc::new(move |_| now()))));
     let crash = runtime.block_on(async {
         let folder = tempfile::Builder::new().prefix("quorate-chaos-").tempdir()?;
-        let mut participants = set_up(&run_context, scenario, options, measurement, folder.path()).await?;
+        let mut participants =
+            set_up(&run_context, scenario, options, measurement, links.clone(), folder.path()).await?;
         let ended = drive(&run_context, scenario, &mut participants, &begun, start, options.watch).await;
         participants.processes.end().await?;
         Ok::<_, io::Error>(ended?.or(participants.processes.finding.take()))
     });
     drop(runtime);
-    RunContext::finish_measured(
-        run_context,
-        crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))),
-    )
+    let crash = crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}")));
+    let (mut outcome, mut measurements) = RunContext::finish_measured(run_context, crash);
+    outcome.crash = outcome.crash.or(links.and_then(|links| links.finish(&mut measurements).err()));
+    (outcome, measurements)
 }
 
 /// The nodes, relays and other parts of a run, except the clients.
@@ -176,6 +181,8 @@ struct RunComponents {
     operator: MembershipOperator,
     /// The loopback network that holds all addresses of the run.
     net: Ipv4Addr,
+    links: Option<Rc<SiteLinks>>,
+    addresses: Rc<ClientAddresses>,
     /// How clients connect, if everything is encrypted.
     encrypted: Option<EncryptedNet<TokioNet>>,
     quotas: CpuQuotas,
@@ -187,18 +194,13 @@ async fn set_up(
     scenario: &Scenario,
     options: &ProcessOptions,
     measurement: Option<MeasurementSetup<'_>>,
+    links: Option<Rc<SiteLinks>>,
     folder: &Path,
 ) -> io::Result<RunComponents> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"))?;
     let relays = LinkRelays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
-    if measurement.is_some() {
-        // The context must have no other owner when the run ends.
-        let run_context = Rc::downgrade(run_context);
-        relays.observe_frames(move |from, to, frame| {
-            run_context.upgrade().iter().for_each(|run_context| run_context.count_frame(from, to, frame));
-        });
-    }
+    let relayed = measurement.map(|it| &it.environment.wan).zip(links.as_ref());
     let certs = folder.join("certs");
     let certificates = (measurement.is_none() && is_encrypted(scenario.seed))
         .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
@@ -220,7 +222,7 @@ async fn set_up(
         }
         let mut config = setup::configuration(scenario, spec, net, volume.data());
         if let Some(measurement) = measurement {
-            measure::configure(&mut config, scenario, measurement, net);
+            measure::configure(&mut config, scenario, node, measurement, net);
         }
         certificates.iter().try_for_each(|certificates| certificates.encrypt(&mut config))?;
         let path = folder.join(format!("{node}.toml"));
@@ -238,7 +240,17 @@ async fn set_up(
         process_nodes.push(ProcessNode { spec: spec.clone(), volume, may_fail, is_alone, wall, state });
         for to in nodes.iter().copied().filter(|to| *to != node) {
             let listener = TokioNet.bind(setup::relay_address(net, node, to)).await?;
-            relays.open(node, to, listener, setup::members_address(net, to));
+            let (protocol, target) = match scenario.site_of(to) {
+                cluster if cluster == scenario.site_of(node) => {
+                    (Protocol::Peer, setup::members_address(net, to))
+                }
+                _ => (Protocol::Bridge(scenario.site_of(node)), setup::clients_address(net, to)),
+            };
+            let route = relayed.map(|(wan, links)| {
+                let sites = [node, to].map(|node| wan.node_sites[node.0 as usize - 1]).into();
+                SiteRoute { links: links.clone(), sites, protocol }
+            });
+            relays.open(node, to, listener, target, route);
         }
     }
     let operator = MembershipOperator::spawn(options.quorate.clone(), founders);
@@ -250,6 +262,8 @@ async fn set_up(
         relays,
         operator,
         net,
+        addresses: Rc::new(ClientAddresses::open(net, relayed).await?),
+        links,
         encrypted,
         quotas: CpuQuotas::new(scenario, measurement)?,
     })
@@ -259,7 +273,7 @@ async fn set_up(
 async fn drive(
     run_context: &SharedRunContext,
     scenario: &Scenario,
-    RunComponents { processes, relays, operator, net, encrypted, quotas }: &mut RunComponents,
+    RunComponents { processes, relays, operator, net, links, addresses, encrypted, quotas }: &mut RunComponents,
     begun: &Cell<Option<std::time::Instant>>,
     start: Instant,
     watch: AbortConditions,
@@ -288,14 +302,15 @@ async fn drive(
             return Ok(Some(format!("the run was interrupted by {name}")));
         }
         if begun.get().is_some() {
+            run_context.set_busy(links.as_ref().is_some_and(|links| !links.is_idle(scenario.bridge_count())));
             if run_context.advance() {
                 return Ok(None);
             }
         } else if processes.is_ready() && is_balanced() {
             begun.set(Some(std::time::Instant::now()));
             match &*encrypted {
-                None => start_clients(run_context, scenario, *net, &TokioNet),
-                Some(encrypted) => start_clients(run_context, scenario, *net, encrypted),
+                None => start_clients(run_context, scenario, addresses, &TokioNet),
+                Some(encrypted) => start_clients(run_context, scenario, addresses, encrypted),
             }
         } else if started.elapsed() > START_TIMEOUT {
             return Ok(Some(format!("the cluster did not serve within {} s", START_TIMEOUT.as_secs())));
@@ -334,12 +349,17 @@ async fn drive(
 }
 
 /// Starts the clients.
-fn start_clients<N>(run_context: &SharedRunContext, scenario: &Scenario, net: Ipv4Addr, over: &N)
-where
+fn start_clients<N>(
+    run_context: &SharedRunContext,
+    scenario: &Scenario,
+    addresses: &Rc<ClientAddresses>,
+    over: &N,
+) where
     N: Net + Clone + 'static,
 {
-    let address_of = move |node: NodeId| setup::clients_address(net, node);
-    for client in (0..).map(sim::history::ClientIndex).take(scenario.clients.len()) {
+    for client in (0..).map(ClientIndex).take(scenario.clients.len()) {
+        let (addresses, clock) = (addresses.clone(), run_context.clone());
+        let address_of = move |node| addresses.get(client, node, clock.now());
         spawn_local(connect_client(run_context.clone(), over.clone(), client, address_of, Duration::ZERO));
     }
 }

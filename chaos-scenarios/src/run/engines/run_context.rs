@@ -14,6 +14,9 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+/// How often a connection checks whether the outage of its link has ended.
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// A running scenario, shared between tasks.
 pub(super) type SharedRunContext = Rc<RunContext>;
 
@@ -44,8 +47,9 @@ struct RunState {
 /// A client connection, as its task sees it.
 #[derive(Debug)]
 struct ClientConnection {
-    /// The client whose network faults apply. Between two sites, that is the placeholder of their uplink.
     client: ClientIndex,
+    /// The sites at its ends, if their link is in [`EmulationSettings::unrelayed`].
+    sites: Option<(usize, usize)>,
     node: NodeId,
     /// Whether the connection was opened to a node without power, which therefore never learns of it.
     is_unanswered: bool,
@@ -128,10 +132,10 @@ impl RunContext {
         (RunContext::finish(run_context, crash), measurements)
     }
 
-    /// Counts a frame between two nodes, in a measured run.
+    /// See [`ScenarioDriver::is_engine_busy`].
     #[cfg(not(madsim))]
-    pub(super) fn count_frame(&self, from: NodeId, to: NodeId, frame: &[u8]) {
-        self.state.borrow_mut().driver.count_frame(self.now(), from, to, frame);
+    pub(super) fn set_busy(&self, is_busy: bool) {
+        self.state.borrow_mut().driver.is_engine_busy = is_busy;
     }
 
     /// Whether these nodes have last reported to lead these shards.
@@ -193,7 +197,10 @@ impl RunContext {
     /// The current state of the network from one node to another.
     pub(super) fn link_faults(&self, from: NodeId, to: NodeId) -> LinkFaults {
         let state = self.state.borrow();
-        let faults = state.driver.link_faults(from, to);
+        // The faults between nodes do not affect the bridges between clusters.
+        let cluster = |node| state.driver.scenario().site_of(node);
+        let is_bridge = state.emulation.is_some() && cluster(from) != cluster(to);
+        let faults = if is_bridge { LinkFaults::default() } else { state.driver.link_faults(from, to) };
         state.emulation.as_ref().map_or(faults, |emulation| emulation.link(from, to, faults))
     }
 
@@ -251,6 +258,12 @@ impl RunContext {
         connection.wake_at = wake_at;
         let mut faults = state.driver.client_faults(connection.client);
         faults.extra += state.emulation.as_ref().map_or(Duration::ZERO, |it| it.client_delay);
+        let link =
+            state.emulation.as_ref().zip(connection.sites).and_then(|(it, sites)| it.unrelayed.link(sites));
+        if link.is_some_and(|link| link.is_down(self.now())) {
+            (faults.stalled_to_server, faults.stalled_to_client, faults.black_hole) = (true, true, true);
+            connection.wake_at = Some(self.now() + OUTAGE_POLL_INTERVAL);
+        }
         ConnectionView { state: connection.state, faults }
     }
 
@@ -317,7 +330,7 @@ impl RunState {
         let mut commands = std::mem::take(&mut self.commands);
         for command in commands.drain(..) {
             match command {
-                EngineCommand::Open { conn, client, node } => self.open(conn, client, node),
+                EngineCommand::Open { conn, client, node } => self.open(now, conn, client, node),
                 EngineCommand::Write { conn, bytes } => {
                     let bytes = (self.rewrite)(bytes);
                     self.update(conn, |connection| connection.outbox.push_back((now, bytes)));
@@ -408,10 +421,13 @@ impl RunState {
             .for_each(|connection| connection.set_state(ConnectionState::Broken));
     }
 
-    fn open(&mut self, conn: ConnId, client: ClientIndex, node: NodeId) {
+    fn open(&mut self, now: Instant, conn: ConnId, client: ClientIndex, node: NodeId) {
+        let sites =
+            self.emulation.as_ref().and_then(|it| it.unrelayed.crossing(client, node.0 as usize - 1, now));
         let is_unanswered = self.emulation.as_ref().is_some_and(|it| it.silent.contains(&node));
         let connection = ClientConnection {
-            client: self.driver.path(client, node),
+            client,
+            sites,
             node,
             is_unanswered,
             down_count: self.down_count_of(node),

@@ -176,7 +176,8 @@ fn perform(
     let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
     let run_context = RunContext::new(scenario.clone(), false, now);
     if let Some(measurement) = measurement {
-        run_context.measure(measurement.environment, EmulationSettings::default());
+        run_context
+            .measure(measurement.environment, EmulationSettings::outages_of(&measurement.environment.wan));
     }
     if recipe.missing_features().any(|feature| feature == OptionalFeature::AnyLogin) {
         let anonymous = Dialer::default();

@@ -2,13 +2,11 @@
 
 use super::targets::ServiceTargets;
 use super::topics::TopicTemplate;
-use crate::input_file;
-use crate::study::deployment::geography;
+use super::units;
 use crate::study::experiment::{ClientProfile, FaultClass};
 use broker_core::{TopicFilter, TopicName};
 use serde::Deserialize;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// The maximum number of clients.
 const CLIENTS_MAX: u64 = 200_000;
@@ -27,25 +25,37 @@ pub struct Deployment {
     #[serde(default)]
     pub name: String,
     /// A one-sentence description.
-    pub about: String,
-    /// How many nodes there are. The centralized architecture uses only one of them.
-    pub nodes: u32,
-    /// How long a message takes from the site of one node to that of another, in milliseconds.
     #[serde(default)]
-    #[serde(rename = "apart_ms")]
-    pub site_latency_ms: u64,
+    pub about: String,
+    /// The number of sites. Each has one node, unless the file says otherwise.
+    pub nodes: u32,
     /// How long clients work, in simulated seconds.
+    #[serde(rename = "duration", alias = "seconds", deserialize_with = "units::whole_seconds")]
     pub seconds: u64,
     /// The fault that is injected in the middle of the run, for a fifth of its duration.
-    #[serde(default, rename = "fault", alias = "trouble")]
-    pub fault: Option<FaultClass>,
+    #[serde(default)]
+    pub(crate) fault: Option<FaultClass>,
     /// The client groups.
     pub clients: Vec<ClientGroup>,
     /// The client library of the groups that name none.
     #[serde(default)]
     profile: ClientProfile,
     #[serde(default)]
+    pub(super) connect_to: NodeSelection,
+    #[serde(default)]
     pub(crate) targets: ServiceTargets,
+}
+
+/// The node that a client tries first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum NodeSelection {
+    #[default]
+    Nearest,
+    /// Round robin, like a load balancer that is unaware of sites.
+    InTurn,
+    /// A node at the site of node 1, as if all clients were given one address.
+    First,
 }
 
 /// A group of clients with the same behaviour.
@@ -55,21 +65,27 @@ pub struct ClientGroup {
     /// The group's name, in one word.
     pub name: String,
     /// How many there are.
+    #[serde(default = "default_count")]
     pub count: u64,
     /// The topic that each client publishes to.
     #[serde(default)]
     pub publish: Option<String>,
     /// The pause between two messages of a client, on average, in seconds.
-    #[serde(default)]
+    #[serde(default, rename = "every", alias = "every_s", deserialize_with = "units::seconds")]
     pub every_s: f64,
     /// The payload size, in bytes.
-    #[serde(default = "default_bytes")]
+    #[serde(
+        default = "default_bytes",
+        rename = "payload",
+        alias = "bytes",
+        deserialize_with = "units::bytes"
+    )]
     pub bytes: u32,
     /// Whether messages are retained.
     #[serde(default)]
     pub retain: bool,
     /// The filters that each client subscribes to.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "units::list")]
     pub subscribe: Vec<String>,
     /// The quality of service of all publishes and subscriptions.
     #[serde(default = "default_qos")]
@@ -78,7 +94,8 @@ pub struct ClientGroup {
     #[serde(default)]
     pub session: SessionKind,
     /// The keep alive, in seconds.
-    #[serde(default = "default_keep_alive_s")]
+    #[serde(default = "default_keep_alive_s", rename = "keep_alive", alias = "keep_alive_s")]
+    #[serde(deserialize_with = "units::whole_seconds")]
     pub keep_alive_s: u16,
     /// The percentage of connected clients over time, interpolated linearly between these points. If empty,
     /// all clients are connected.
@@ -100,6 +117,10 @@ pub enum SessionKind {
     Kept,
     /// The session ends with the connection.
     Clean,
+}
+
+fn default_count() -> u64 {
+    1
 }
 
 fn default_bytes() -> u32 {
@@ -126,37 +147,12 @@ impl ClientGroup {
 }
 
 impl Deployment {
-    /// Reads a deployment file.
-    ///
-    /// # Errors
-    /// If the file is unreadable or invalid.
-    pub fn read(path: &Path) -> Result<Self, String> {
-        let shown = path.display();
-        let text = input_file::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
-        let mut deployment = Deployment::parse(&text).map_err(|error| format!("{shown}: {error}"))?;
-        if deployment.name.is_empty() {
-            deployment.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        }
-        Ok(deployment)
-    }
-
-    /// Parses the text of a deployment file.
+    /// Parses the text of a site file that has no geography.
     ///
     /// # Errors
     /// If the text is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        // Skip a byte order mark.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let explain = |error: toml::de::Error| {
-            let is_geography = |key: &&str| error.message().starts_with(&format!("unknown field `{key}`"));
-            match geography::KEYS.iter().chain(&geography::GROUP_KEYS).find(|key| is_geography(key)) {
-                Some(key) => {
-                    format!("only an experiment has `{key}`; use `chaos compare FILE`, without --deployment")
-                }
-                None => error.to_string(),
-            }
-        };
-        Deployment::checked(toml::from_str(text).map_err(explain)?)
+        Deployment::from_table(text.parse().map_err(|error: toml::de::Error| error.to_string())?)
     }
 
     pub(crate) fn from_table(table: toml::Table) -> Result<Self, String> {
@@ -196,14 +192,11 @@ impl Deployment {
         Ok(scaled)
     }
 
-    /// Whether the sites are distant, or can be cut off.
-    pub(super) fn has_separate_sites(&self) -> bool {
-        self.site_latency_ms > 0 || self.fault == Some(FaultClass::SiteCut)
-    }
-
-    /// Whether a cluster at each site is an option that can be simulated.
-    pub(crate) fn can_be_bridged(&self) -> bool {
-        (2..=NODES_MAX / 3).contains(&self.nodes)
+    /// The first group that subscribes with a durable queue, or else the first that subscribes.
+    pub(crate) fn first_subscribers(&self) -> Option<usize> {
+        let subscribes = |group: &ClientGroup| !group.subscribe.is_empty();
+        let durable = self.clients.iter().position(|it| subscribes(it) && it.qos > 0 && it.keeps_session());
+        durable.or_else(|| self.clients.iter().position(subscribes))
     }
 
     fn check(&self) -> Result<(), String> {
@@ -214,10 +207,7 @@ impl Deployment {
                 .ok_or(format!("{name} = {value} is not between 1 and {most}"))
         };
         within("nodes", self.nodes.into(), NODES_MAX.into())?;
-        within("seconds", self.seconds, SECONDS_MAX)?;
-        if self.site_latency_ms > 10_000 {
-            return Err(format!("apart_ms = {} is more than 10000", self.site_latency_ms));
-        }
+        within("the duration in seconds", self.seconds, SECONDS_MAX)?;
         if self.clients.is_empty() {
             return Err("there is no [[clients]] table".to_owned());
         }
@@ -236,7 +226,7 @@ impl Deployment {
         if messages > MESSAGES_MAX {
             return Err(format!(
                 "its clients would publish {messages:.0} messages, and at most {MESSAGES_MAX:.0} can be simulated; lower \
-                 seconds or count, or raise every_s"
+                 `duration` or `count`, or raise `every`"
             ));
         }
         Ok(())
@@ -252,7 +242,7 @@ impl ClientGroup {
             return Err(format!("qos = {} is invalid; use 0, 1 or 2", self.qos));
         }
         if self.bytes > 1 << 20 {
-            return Err(format!("bytes = {} is more than 1048576", self.bytes));
+            return Err(format!("a payload of {} bytes is more than 1MiB", self.bytes));
         }
         if let Some(topic) = &self.publish {
             if TopicName::parse(TopicTemplate::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
@@ -261,13 +251,16 @@ impl ClientGroup {
                 ));
             }
             if self.every_s == 0.0 {
-                return Err("every_s is missing: the pause between two messages, in seconds".to_owned());
+                return Err("`every` is missing: the pause between two messages, such as \"1s\"".to_owned());
             }
             if !(0.001..=3_600.0).contains(&self.every_s) {
-                return Err(format!("every_s = {} is not between 0.001 and 3600", self.every_s));
+                return Err(format!(
+                    "a pause of {} s is not between 1ms and 1h; change `every`",
+                    self.every_s
+                ));
             }
         } else if self.retain || self.every_s > 0.0 {
-            return Err("publish is missing, and every_s or retain is set".to_owned());
+            return Err("`publish` is missing, and `every` or `retain` is set".to_owned());
         }
         for filter in &self.subscribe {
             let longest = TopicTemplate::parse(filter)?.of(self.count, NODES_MAX);

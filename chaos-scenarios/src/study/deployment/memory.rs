@@ -2,10 +2,8 @@
 
 use super::file::{ClientGroup, Deployment};
 use crate::study::deployment::geography::{ClientOverrides, SitePlacement};
-use crate::study::experiment::NodeLayout;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
-use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
 /// Approximate upper bounds on the memory that each simulated object needs, in bytes.
@@ -32,20 +30,20 @@ pub(crate) fn limit_bytes() -> f64 {
 /// As soon as the estimate exceeds `limit`.
 pub(crate) fn run_bytes(
     deployment: &Deployment,
-    layout: &NodeLayout,
+    replicas: Option<u8>,
     arrangement: &SitePlacement,
     limit: f64,
 ) -> Result<f64, String> {
-    let (nodes, seconds) =
-        (f64::from(layout.nodes()), deployment.seconds as f64 + arrangement.warm_up_ms as f64 / 1e3);
+    let (nodes, seconds) = (
+        arrangement.map.node_sites.len() as f64,
+        deployment.seconds as f64 + arrangement.warm_up_ms as f64 / 1e3,
+    );
     let groups = || deployment.clients.iter().zip(&arrangement.groups);
     let clients = || groups().flat_map(|(kind, clients)| clients.iter().map(move |client| (kind, client)));
     // How many nodes store each item, and how many brokers serve a shared subscription independently.
-    let (replicas, brokers) = match layout.architecture {
-        Architecture::Ownership { .. } if layout.is_bridged => (nodes, f64::from(layout.sites)),
-        Architecture::Ownership { replicas, .. } => (nodes.min(replicas.into()), 1.0),
-        _ => (nodes, nodes),
-    };
+    let clusters = arrangement.map.cluster_count() as f64;
+    let (replicas, brokers) =
+        replicas.map_or((nodes, nodes), |it| (nodes.min(clusters * f64::from(it)), clusters));
     let mut total = nodes * NODE_BYTES;
     let mut add = |bytes: f64, cause: &str, remedy: &str| {
         total += bytes;
@@ -53,8 +51,7 @@ pub(crate) fn run_bytes(
             return Ok(());
         }
         Err(format!(
-            "{}: its {cause} would not fit in the {:.1} GB of memory that are available; {remedy}",
-            deployment.name.escape_debug(),
+            "its {cause} would not fit in the {:.1} GB of memory that are available; {remedy}",
             limit / 1e9
         ))
     };
@@ -66,7 +63,7 @@ pub(crate) fn run_bytes(
             kind.subscribe.iter().map(|filter| SUBSCRIPTION_BYTES + 4.0 * filter.len() as f64).sum();
         add(count * filters * replicas, "subscriptions", "lower count or nodes, or use fewer filters")?;
         let pings = if kind.keep_alive_s == 0 { 0.0 } else { count * seconds / f64::from(kind.keep_alive_s) };
-        add(2.0 * pings * PACKET_BYTES, "pings", "lower seconds or count, or raise keep_alive_s")?;
+        add(2.0 * pings * PACKET_BYTES, "pings", "lower duration or count, or raise keep_alive")?;
     }
     let receivers = receivers(clients(), brokers)?;
     for (kind, client) in clients() {
@@ -81,7 +78,7 @@ pub(crate) fn run_bytes(
         add(
             seconds / kind.every_s * bytes,
             "deliveries",
-            "lower seconds, count or bytes, raise every_s, or narrow the filters",
+            "lower duration, count or payload, raise every, or narrow the filters",
         )?;
     }
     Ok(total)

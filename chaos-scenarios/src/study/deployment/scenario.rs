@@ -1,11 +1,15 @@
 //! Builds the experiment of a deployment.
 
-use super::file::{ClientGroup, Deployment};
+use super::file::{ClientGroup, Deployment, NodeSelection};
 use crate::study::deployment::geography::{ClientOverrides, SitePlacement};
-use crate::study::experiment::{ClientProfile, Experiment, FaultClass, NodeLayout, READY_MS, periodic, qos};
+use crate::study::experiment::{
+    ClientProfile, ComparedArchitecture, CpuCosts, Experiment, FaultClass, LIVENESS_MS, READY_MS, periodic,
+    qos,
+};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientIndex, Disconnect, Subscription, Version};
-use sim::scenario::{Action, ClientSpec, PublishSpec, RandomRange, Workload};
+use sim::scenario::{Action, ClientSpec, FaultKind, PublishSpec, RandomRange, Workload};
+use std::collections::BTreeSet;
 
 /// The period over which the initial clients connect, in milliseconds.
 pub(crate) const ARRIVAL_MS: u64 = 2_000;
@@ -13,6 +17,8 @@ pub(crate) const ARRIVAL_MS: u64 = 2_000;
 const FAILOVER_MS: u64 = 20_000;
 /// The longest wait for a client to notice a lost node.
 const DETECTION_MAX_MS: u64 = 300_000;
+/// An upper estimate of the headers and properties of a message on a link.
+const OVERHEAD_BYTES: u32 = 200;
 
 /// The pause of a client that publishes nothing, in milliseconds.
 const IDLE_MS: u64 = 3_600_000;
@@ -22,20 +28,44 @@ const MISSING_MESSAGES: f64 = 11.0 / 24.0;
 
 pub(super) fn build(
     deployment: &Deployment,
-    layout: &NodeLayout,
+    variant: ComparedArchitecture,
+    aims_at_subscriber: bool,
+    costs: CpuCosts,
     seed: u64,
-    SitePlacement { map, target, groups, warm_up_ms }: SitePlacement,
+    SitePlacement { map, mut target, groups, warm_up_ms }: SitePlacement,
 ) -> Experiment {
     let at = |percent: u64| READY_MS + warm_up_ms + deployment.seconds * percent * 10;
+    let mut filters = vec![BTreeSet::new(); map.cluster_count()];
+    let mut experiment = Experiment::new(variant, map, costs, seed, at(100));
+    experiment.warm_up_until(at(0));
+    experiment.connect_sites();
+    // By default, messages carry their arrival times, which take bandwidth.
+    experiment.fault(0, 0, FaultKind::AnnotateMessages { defaults: true });
+    for (kind, clients) in deployment.clients.iter().zip(&groups) {
+        let first = experiment.scenario.clients.len();
+        experiment.groups.push((kind.name.clone(), first..first + clients.len()));
+        for (number, itinerary) in clients.iter().enumerate() {
+            let node_sites = &experiment.map.node_sites;
+            let fixed_site = match deployment.connect_to {
+                NodeSelection::Nearest => None,
+                NodeSelection::InTurn => Some(node_sites[(first + number) % node_sites.len()]),
+                NodeSelection::First => Some(node_sites[0]),
+            };
+            add(&mut experiment, kind, deployment.profile_of(kind), number, itinerary, fixed_site);
+            let sites = itinerary.moves.iter().map(|(_, site)| *site).chain([itinerary.site]);
+            for site in sites.filter(|_| experiment.map.cluster_count() > 1).chain(fixed_site) {
+                let bridged = kind.subscribe.iter().map(|filter| itinerary.bridged_filter(filter));
+                filters[experiment.map.clusters[site]].extend(bridged);
+            }
+        }
+    }
     // Bridges use the shortest keep alive of any client, so they detect a failure as quickly.
     let keep_alives = deployment.clients.iter().map(|kind| kind.keep_alive_s).filter(|seconds| *seconds > 0);
-    let mut experiment = Experiment::new(layout, seed, at(100), keep_alives.min().unwrap_or(30));
-    experiment.warm_up_until(at(0));
-    experiment.set_map(map);
-    for (kind, clients) in deployment.clients.iter().zip(&groups) {
-        for (number, itinerary) in clients.iter().enumerate() {
-            add(&mut experiment, kind, deployment.profile_of(kind), number, itinerary);
-        }
+    experiment.bridge_clusters(keep_alives.min().unwrap_or(30), &filters);
+    if let Some(group) = deployment.first_subscribers().filter(|_| aims_at_subscriber) {
+        let node = experiment.scenario.clients[experiment.groups[group].1.start].nodes[0];
+        target.nodes.sort_by_key(|other| *other != node);
+        target.site = groups[group][0].site;
     }
     if let Some(fault) = deployment.fault {
         experiment.inject(fault, &target, at(40), at(60));
@@ -47,6 +77,7 @@ pub(super) fn build(
             };
             let detected_ms = at(40) + deployment.clients.iter().map(detection_ms).max().unwrap_or(0);
             await_failover(&mut experiment, detected_ms + FAILOVER_MS);
+            experiment.scenario.phases.liveness_ms += backlog_ms(deployment, &experiment).min(LIVENESS_MS);
         }
     }
     experiment.vary_placement();
@@ -56,22 +87,28 @@ pub(super) fn build(
 /// Extends the safety phase to `until_ms`, by when each client can have left a lost node. The end of
 /// that phase resets all dead connections, which would hide the delay of a long keep-alive.
 fn await_failover(experiment: &mut Experiment, until_ms: u64) {
-    let scenario = &mut experiment.scenario;
-    let former_end = scenario.phases.heal_at();
-    scenario.phases.safety_ms = scenario.phases.safety_ms.max(until_ms);
-    // The latency between sites is a fault that lasts for the whole phase.
-    for fault in scenario.faults.iter_mut().filter(|fault| fault.until == former_end) {
-        fault.until = scenario.phases.heal_at();
-    }
+    let phases = &mut experiment.scenario.phases;
+    phases.safety_ms = phases.safety_ms.max(until_ms);
 }
 
-/// Adds the client with this `number` in its group.
+/// The time in which the narrowest link carries all readings. A backlog must not count as lost because the run ends.
+fn backlog_ms(deployment: &Deployment, experiment: &Experiment) -> u64 {
+    let publishers = deployment.clients.iter().filter(|group| group.publish.is_some());
+    let bytes = |it: &ClientGroup| {
+        (it.count * deployment.seconds) as f64 / it.every_s * f64::from(it.bytes + OVERHEAD_BYTES)
+    };
+    let narrowest = experiment.map.links.values().filter_map(|link| link.kbit_per_s).min();
+    narrowest.map_or(0, |kbit_per_s| 8 * publishers.map(bytes).sum::<f64>() as u64 / kbit_per_s)
+}
+
+/// Adds the client with this `number` in its group. With `fixed_site`, it prefers the nodes there to the nearest.
 fn add(
     experiment: &mut Experiment,
     kind: &ClientGroup,
     profile: ClientProfile,
     number: usize,
     itinerary: &ClientOverrides,
+    fixed_site: Option<usize>,
 ) {
     let (start_ms, end_ms, share) = (experiment.start_ms, experiment.end_ms, itinerary.rank);
     let topic = |text: &str| itinerary.topic(text);
@@ -88,8 +125,8 @@ fn add(
         true => ClientSpec::durable(&client_id, Version::V5),
         false => ClientSpec::clean(&client_id, Version::V5),
     };
-    let nodes =
-        experiment.assign_nodes(changes.first().map_or(itinerary.site, |it| itinerary.site_at(*it)) as u32);
+    let site = fixed_site.unwrap_or(changes.first().map_or(itinerary.site, |it| itinerary.site_at(*it)));
+    let nodes = experiment.assign_nodes(site as u32);
     let spec = ClientSpec { nodes, connect_at: first, keep_alive_s: kind.keep_alive_s, ..spec };
     let client = experiment.client(itinerary.site as u32, spec);
     experiment.set_profile(client, profile);

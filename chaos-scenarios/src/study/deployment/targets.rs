@@ -3,15 +3,16 @@
 use crate::study::experiment::FaultClass;
 use serde::Deserialize;
 
-/// The user's requirements. `docs/guide/site-model.md` defines each.
+/// The user's requirements. `docs/guide/experiments.md` defines each.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ServiceTargets {
-    pub(super) failures: Vec<FaultClass>,
-    pub(super) loss_percent: f64,
-    pub(super) qos0_loss_percent: f64,
-    pub(super) latency_ms: f64,
-    pub(super) delay_s: f64,
+    pub(crate) failures: Vec<FaultClass>,
+    pub(crate) loss_percent: f64,
+    /// `None` allows no loss, and lets the verdict raise the QoS.
+    pub(crate) qos0_loss_percent: Option<f64>,
+    pub(crate) latency_ms: f64,
+    pub(crate) delay_s: f64,
 }
 
 impl Default for ServiceTargets {
@@ -19,7 +20,7 @@ impl Default for ServiceTargets {
         ServiceTargets {
             failures: vec![FaultClass::NodeLost],
             loss_percent: 0.0,
-            qos0_loss_percent: 100.0,
+            qos0_loss_percent: None,
             latency_ms: 500.0,
             delay_s: 30.0,
         }
@@ -27,10 +28,11 @@ impl Default for ServiceTargets {
 }
 
 impl ServiceTargets {
-    pub(super) fn check(&self, sites: u32) -> Result<(), String> {
-        for (key, value) in
-            [("loss_percent", self.loss_percent), ("qos0_loss_percent", self.qos0_loss_percent)]
-        {
+    pub(crate) fn check(&self, sites: u32) -> Result<(), String> {
+        for (key, value) in [
+            ("loss_percent", self.loss_percent),
+            ("qos0_loss_percent", self.qos0_loss_percent.unwrap_or(0.0)),
+        ] {
             if !(0.0..=100.0).contains(&value) {
                 return Err(format!("{key} = {value} is not between 0 and 100"));
             }
@@ -48,7 +50,7 @@ impl ServiceTargets {
 
     /// The distinct failures to survive, including `fault`. A permanent failure comes first, because it
     /// rules out the most designs.
-    pub(super) fn failures_with(&self, fault: Option<FaultClass>) -> Vec<FaultClass> {
+    pub(crate) fn failures_with(&self, fault: Option<FaultClass>) -> Vec<FaultClass> {
         let mut failures = Vec::new();
         for failure in fault.iter().chain(&self.failures) {
             if *failure != FaultClass::None && !failures.contains(failure) {

@@ -60,6 +60,18 @@ impl TopicTemplate {
         }
         text
     }
+
+    /// One filter for all clients at this site: it has `+` for each level with a client's number, and no share name.
+    pub(crate) fn for_all_at(&self, site: u32) -> String {
+        // No topic contains U+0000, so it can stand for a number.
+        let unnumbered = |part: &TemplatePart| match part {
+            TemplatePart::Text(_) | TemplatePart::Site => part.clone(),
+            _ => TemplatePart::Text("\0".to_owned()),
+        };
+        let text = TopicTemplate(self.0.iter().map(unnumbered).collect()).of(0, site);
+        let levels = text.split('/').skip(if text.starts_with("$share/") { 2 } else { 0 });
+        Vec::from_iter(levels.map(|level| if level.contains('\0') { "+" } else { level })).join("/")
+    }
 }
 
 impl TemplatePart {
@@ -84,6 +96,8 @@ mod tests {
     fn each_client_has_its_own_topic() {
         let topic = TopicTemplate::parse("site/{site}/floor/{n/50}/{n%50}/{n}").expect("sound");
         assert_eq!(topic.of(120, 3), "site/3/floor/2/20/120");
+        assert_eq!(topic.for_all_at(3), "site/3/floor/+/+/+");
+        assert_eq!(TopicTemplate::parse("$share/g{n}/a/s{n}/#").expect("sound").for_all_at(1), "a/+/#");
         assert_eq!(TopicTemplate::parse("plain").expect("sound").of(1, 1), "plain");
         for wrong in ["{", "{m}", "{n/0}", "{n%}", "a{n"] {
             assert!(TopicTemplate::parse(wrong).expect_err(wrong).contains("{n/10}"));

@@ -3,14 +3,14 @@
 //! The devices stand for a fleet that logged in long ago, so only their reconnects pay for handshakes and
 //! logins.
 
-use crate::study::deployment::{Deployment, DeploymentCase, jobs_that_fit};
 use crate::study::experiment::{
-    ComparedArchitecture, EstimatedRow, Experiment, IndexedHistory, Metric, Percentiles, RunSample, RunTally,
-    percent, run_seeds, significant,
+    EstimatedRow, Experiment, IndexedHistory, Metric, Percentiles, RunSample, RunTally, percent, run_seeds,
+    significant,
 };
+use crate::study::sweep::SweepPoint;
 use broker_core::time::{Duration, Instant};
 use serde_json::{Value, json};
-use sim::measure::{PerCpuOperation, SecurityCosts};
+use sim::measure::SecurityCosts;
 
 /// The candidates, as architecture and size.
 const CANDIDATES: [(&str, u32); 4] = [("ownership", 5), ("ownership", 3), ("routes", 5), ("centralized", 1)];
@@ -20,28 +20,25 @@ const SETTLE: Duration = Duration::from_secs(2);
 const LATE: Duration = Duration::from_secs(1);
 
 pub(super) fn measure(
-    campus: &Deployment,
-    (costs_us, security): (PerCpuOperation, SecurityCosts),
+    campus: &SweepPoint,
+    security: SecurityCosts,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),
 ) -> Result<Vec<EstimatedRow<Value>>, String> {
-    let sized = CANDIDATES.map(|(_, nodes)| {
-        let mut model = campus.clone();
-        model.nodes = nodes;
-        model
-    });
-    let case = |(model, (name, _))| {
-        Ok(DeploymentCase::new(model, ComparedArchitecture::named(name)?, costs_us.into()))
+    let case = |(name, nodes): (&str, u32)| {
+        campus.with(&[("architecture".to_owned(), name.into()), ("nodes".to_owned(), nodes.into())])
     };
-    let cases: Vec<_> = sized.iter().zip(CANDIDATES).map(case).collect::<Result<_, String>>()?;
-    let run = |case: &DeploymentCase<'_>, seed| simulate(case.experiment(seed), security);
-    let samples = run_seeds(&cases, 0..seeds, jobs_that_fit(&cases, jobs)?, run, done)?;
-    let cold_start_us = campus.size() as f64 * (security.handshake_us + security.first_login_us);
+    let cases = CANDIDATES.into_iter().map(case).collect::<Result<Vec<_>, _>>()?;
+    let jobs = cases.iter().try_fold(jobs, |jobs, case| case.jobs_that_fit(jobs))?;
+    let samples =
+        run_seeds(&cases, 0..seeds, jobs, |case, seed| simulate(case.experiment(seed), security), done)?;
+    let clients = campus.site().ok_or("campus.toml is no site file")?.deployment.size();
+    let cold_start_us = clients as f64 * (security.handshake_us + security.first_login_us);
     let rows = CANDIDATES.into_iter().zip(samples).map(|((architecture, nodes), samples)| {
         let fields = json!({
             "deployment": format!("campus-{nodes}"),
-            "clients": campus.size(),
+            "clients": clients,
             "architecture": architecture,
             "cold_start_cpu_minutes": significant(cold_start_us / 60e6, 3),
         });

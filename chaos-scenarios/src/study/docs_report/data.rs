@@ -13,22 +13,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub(super) const REPORT: &str = "docs/report";
-/// The files in `experiments`, each of which has its results in a CSV file of the same name.
-pub(super) const EXPERIMENTS: [&str; 10] = [
-    "routing",
-    "node-lost",
-    "two-nodes-lost",
-    "within-sites",
-    "between-sites",
-    "site-cut",
-    "sessions",
-    "profiles",
-    "scaling",
-    "locality",
+/// The files in `experiments`, each of which has its results in a CSV file of the same name, and their seeds. Those
+/// are at least 20, and a multiple of the nodes that a fault can hit.
+pub(super) const EXPERIMENTS: [(&str, u64); 11] = [
+    ("routing", 21),
+    ("node-lost", 27),
+    ("two-nodes-lost", 30),
+    ("within-sites", 21),
+    ("between-sites", 21),
+    ("site-cut", 21),
+    ("sessions", 21),
+    ("profiles", 21),
+    ("failover", 21),
+    ("scaling", 20),
+    ("locality", 21),
 ];
 const REAL_CSV_FILES: [&str; 4] = ["validation", "real-profiles", "real-balancing", "real-central"];
-const JSON_FILES: [&str; 8] =
-    ["capacity", "campus", "security", "lab", "balance", "restore", "timeline", "misuse"];
+const JSON_FILES: [&str; 7] = ["capacity", "campus", "security", "lab", "balance", "restore", "misuse"];
 
 /// The rows of each file.
 pub(super) struct StudyData(pub(super) BTreeMap<&'static str, Vec<Value>>);
@@ -39,7 +40,7 @@ impl StudyData {
         for name in JSON_FILES {
             files.insert(name, read_json(&path(root, name))?);
         }
-        for name in EXPERIMENTS.into_iter().chain(REAL_CSV_FILES) {
+        for name in EXPERIMENTS.into_iter().map(|(name, _)| name).chain(REAL_CSV_FILES) {
             let text = read(&path(root, name).with_extension("csv"))?;
             files.insert(name, runs::parse(&text).map_err(|error| format!("{name}.csv: {error}"))?);
         }

@@ -1,14 +1,12 @@
 //! The definitions in `docs/report/figures.toml`, and the check of their claims.
 
 use super::data::{StudyData, estimate, format_number};
-use crate::study::experiment::page::short;
+use crate::study::experiment::format::short;
+use crate::study::experiment::plot::DASHES;
 use crate::study::experiment::{ComparedArchitecture, Estimate};
 use quorate_common::chart::{self, Axis, DisplayMedium, Point, Series, SeriesShape};
 use serde::Deserialize;
 use serde_json::Value;
-
-/// The dash patterns of successive curves, which distinguish them without colour.
-const DASHES: [&str; 6] = ["3 4", "none", "12 5", "12 4 3 4", "6 3", "20 4"];
 
 /// A chart, whose panels share their series.
 #[derive(Deserialize)]
@@ -132,8 +130,9 @@ impl FigurePanel {
             is_highlighted: style.marked_point == Some(number),
             ..Point::new(x, scaled(value.mean))
         };
-        let series = values.iter().zip(DASHES.iter().cycle()).map(|(curve, dashes)| Series {
-            dashes,
+        let series = values.iter().enumerate().map(|(marker, curve)| Series {
+            marker,
+            dashes: DASHES[marker % DASHES.len()],
             points: (1..).zip(&curve.points).map(point).collect(),
             ..Series::new(curve.label, curve.colour)
         });

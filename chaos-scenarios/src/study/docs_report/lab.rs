@@ -4,7 +4,7 @@
 //! period, and the CPU time of the load generator. It omits the few devices that are powered off.
 
 use super::pairs::HostLatencies;
-use crate::study::experiment::{ComparedArchitecture, Experiment, NodeLayout, READY_MS, significant};
+use crate::study::experiment::{ComparedArchitecture, Experiment, READY_MS, significant};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use serde::Deserialize;
@@ -111,9 +111,8 @@ impl LabMeasurements {
         kill_ms: u64,
     ) -> Result<(Experiment, Vec<ClientIndex>), String> {
         let end_ms = kill_ms + self.failover.simulated_ms();
-        let layout =
-            NodeLayout::new(ComparedArchitecture::named("ownership")?, NODES, 0, host.costs(costs_us));
-        let mut experiment = Experiment::new(&layout, 0, end_ms, 0);
+        let variant = ComparedArchitecture::named("ownership")?;
+        let mut experiment = Experiment::local(variant, NODES, host.costs(costs_us), 0, end_ms);
         experiment.environment.security = Some(security);
         experiment.scenario.phases = PhaseDurations { safety_ms: end_ms, liveness_ms: 0, until_led: false };
         experiment.scenario.fault(kill_ms, end_ms, FaultKind::Kill { node: KILLED });

@@ -12,33 +12,27 @@ mod figure;
 mod lab;
 mod pages;
 mod pairs;
+mod restore;
 mod runs;
 mod security;
-mod timeline;
 mod validation;
 
 pub use pages::render;
 
-use crate::study::compare;
-use crate::study::deployment::{ComparisonOptions, Deployment};
 use crate::study::experiment::{CpuCosts, json_lines, read_costs};
+use crate::study::sweep::{Axis, SweepPlan, SweepPoint};
 use data::{EXPERIMENTS, REPORT, read_json, write};
 use sim::measure::{PerCpuOperation, SecurityCosts};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 const COSTS: &str = "chaos-scenarios/cpu-costs.json";
-const DEPLOYMENTS: &str = "chaos-scenarios/deployments";
-/// The defaults of `chaos compare`, without and with a file.
-const COMPARISON_SEEDS: u64 = 8;
-const EXPERIMENT_SEEDS: u64 = 5;
+const CAMPUS: &str = "chaos-scenarios/deployments/campus.toml";
 /// About a third of these seeds restore the surviving disk.
 const RESTORE_SEEDS: u64 = 30;
 /// A run with thousands of clients already averages over shard placements, so it needs few seeds.
 const LARGE_RUN_SEEDS: u64 = 3;
 const CAMPUS_SEEDS: u64 = 2;
-const EXAMPLES: [&str; 5] = ["smart-building", "vehicle-fleet", "factory", "alarms", "firmware"];
-const EXAMPLE_CLIENTS_MAX: u64 = 1_000;
 
 /// A step of the study. It reads the files of earlier steps.
 #[derive(Debug)]
@@ -50,17 +44,14 @@ pub struct StudyStep {
 
 impl StudyStep {
     /// All parts, in order.
-    pub(crate) const ALL: [StudyStep; 12] = [
+    pub(crate) const ALL: [StudyStep; 9] = [
         StudyStep { name: "calibration", run: |study| study.calibration() },
         StudyStep { name: "capacity", run: |study| study.capacity() },
         StudyStep { name: "balance", run: |study| study.balance() },
         StudyStep { name: "security", run: |study| study.security() },
         StudyStep { name: "lab", run: |study| study.lab() },
         StudyStep { name: "experiments", run: |study| study.experiments() },
-        StudyStep { name: "timeline", run: |study| study.timeline() },
-        StudyStep { name: "comparison", run: |study| study.comparison() },
         StudyStep { name: "restore", run: |study| study.restore() },
-        StudyStep { name: "deployments", run: |study| study.deployments() },
         StudyStep { name: "campus", run: |study| study.campus() },
         StudyStep { name: "pages", run: |study| study.pages() },
     ];
@@ -129,16 +120,15 @@ impl StudyRunner<'_> {
         let chaos =
             std::env::current_exe().map_err(|error| format!("cannot find this executable: {error}"))?;
         let example = chaos.with_file_name("rendezvous-chaos");
-        for name in EXPERIMENTS {
+        for (name, seeds) in EXPERIMENTS {
             let (program, options) = match name {
                 "locality" => (&example, format!("--costs {COSTS}")),
+                "failover" => (&chaos, format!("--by second --costs {COSTS}")),
                 // The capacity assumes the disk of the real nodes, as in the part `capacity`.
-                "scaling" => {
-                    (&chaos, format!("--capacity --seeds {LARGE_RUN_SEEDS} --costs {REPORT}/costs.json"))
-                }
+                "scaling" => (&chaos, format!("--capacity --costs {REPORT}/costs.json")),
                 _ => (&chaos, format!("--costs {COSTS}")),
             };
-            self.compare(program, name, &format!("{options} --csv {REPORT}/{name}.csv"))?;
+            self.compare(program, name, &format!("{options} --seeds {seeds} --csv {REPORT}/{name}.csv"))?;
         }
         let map = format!("--vary locality=50 --seeds 1 --costs {COSTS} --map {REPORT}/figures/overlays.svg");
         self.compare(&example, "locality", &map)
@@ -153,53 +143,18 @@ impl StudyRunner<'_> {
         status.success().then_some(()).ok_or_else(|| format!("`chaos compare {file}` failed ({status})"))
     }
 
-    fn timeline(&mut self) -> Result<(), String> {
-        let file = self.root.join(REPORT).join("experiments/failover.toml");
-        let rows = timeline::measure(&file, self.costs_us()?.into(), EXPERIMENT_SEEDS, self.jobs, self.done)?;
-        self.store("timeline", &json_lines(&rows)?)
-    }
-
-    fn comparison(&mut self) -> Result<(), String> {
-        let (large, small): (Vec<_>, Vec<_>) =
-            compare::tabulated_settings().into_iter().partition(|setting| setting.nodes > 5);
-        let mut rows = Vec::new();
-        // Larger clusters get fewer seeds: they appear only in the count of frames, which varies little.
-        for (settings, seeds) in [(small, COMPARISON_SEEDS), (large, LARGE_RUN_SEEDS)] {
-            rows.extend(compare::estimate(
-                &settings,
-                Some(self.costs_us()?.into()),
-                seeds,
-                self.jobs,
-                self.done,
-            )?);
-        }
-        self.store("comparison", &json_lines(&rows)?)
-    }
-
     fn restore(&mut self) -> Result<(), String> {
-        let row = compare::restore::measure(self.costs_us()?.into(), RESTORE_SEEDS, self.done)?;
+        let point = self.point(
+            &format!("{REPORT}/experiments/two-nodes-lost.toml"),
+            &["architecture=ownership", "nodes=3"],
+        )?;
+        let row = restore::measure(&point, RESTORE_SEEDS, self.done)?;
         self.store("restore", &json_lines(&[row])?)
     }
 
-    fn deployments(&mut self) -> Result<(), String> {
-        let scaled = |name| {
-            let model = self.deployment(name)?;
-            model.with_clients(model.size().min(EXAMPLE_CLIENTS_MAX))
-        };
-        let request = ComparisonOptions {
-            deployments: EXAMPLES.into_iter().map(scaled).collect::<Result<_, _>>()?,
-            seeds: Some(LARGE_RUN_SEEDS),
-            costs_us: Some(self.costs_us()?.into()),
-            jobs: self.jobs,
-            ..ComparisonOptions::default()
-        };
-        let comparison = request.run(&mut |_, _| (self.done)())?;
-        self.store("deployments", &comparison.to_json()?)
-    }
-
     fn campus(&mut self) -> Result<(), String> {
-        let (campus, costs) = (self.deployment("campus")?, self.secured_costs()?);
-        let rows = campus::measure(&campus, costs, CAMPUS_SEEDS, self.jobs, self.done)?;
+        let (campus, security) = (self.point(CAMPUS, &[])?, self.secured_costs()?.1);
+        let rows = campus::measure(&campus, security, CAMPUS_SEEDS, self.jobs, self.done)?;
         self.store("campus", &json_lines(&rows)?)
     }
 
@@ -227,8 +182,10 @@ impl StudyRunner<'_> {
         Ok((self.costs_us()?, security::costs(&self.real_nodes()?.security)?))
     }
 
-    fn deployment(&self, name: &str) -> Result<Deployment, String> {
-        Deployment::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
+    /// The site in `file`, with the fitted costs and one value for each of its varied keys.
+    fn point(&self, file: &str, values: &[&str]) -> Result<SweepPoint, String> {
+        let axes = values.iter().copied().map(Axis::parse).collect::<Result<Vec<_>, _>>()?;
+        Ok(SweepPlan::read(&[self.root.join(file)], &axes, self.costs_us()?.into())?.points.swap_remove(0))
     }
 
     fn store(&self, name: &str, json: &str) -> Result<(), String> {

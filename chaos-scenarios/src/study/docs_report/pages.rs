@@ -7,23 +7,15 @@
 //! loses 8.8<!-- node-lost flooding: lost_percent --> %
 //! ```
 
-use super::data::{self, REPORT, StudyData, format_number, read, read_json};
+use super::data::{REPORT, StudyData, format_number, read};
 use super::figure::ReportFigure;
 use super::validation;
-use crate::study::compare;
-use crate::study::deployment::ComparisonResults;
-use crate::study::experiment::Table;
-use quorate_common::table::{self, Column};
 use std::collections::BTreeMap;
-use std::iter::once;
 use std::path::{Path, PathBuf};
 
-const PAGES: [&str; 5] =
-    ["README.md", "method.md", "architectures.md", "slides.html", "../reference/verdicts.md"];
+const PAGES: [&str; 4] = ["README.md", "method.md", "architectures.md", "slides.html"];
 /// The figures that show no data. Their files are the source, which the slides embed.
 const DIAGRAMS: [&str; 2] = ["unreplicated", "replicated"];
-/// The indices of the tables of lost messages and unaccepted readings. `chaos compare` prints all tables.
-const FAULT_TABLES: [usize; 2] = [6, 11];
 
 /// Returns the contents of each generated or filled file, and the claims that the data does not support.
 ///
@@ -34,8 +26,8 @@ pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), S
     data.0.insert("errors", validation::errors(&data)?);
     let figures: BTreeMap<String, ReportFigure> = toml::from_str(&read(&dir.join("figures.toml"))?)
         .map_err(|error| format!("figures.toml: {error}"))?;
-    let (mut files, mut refuted, mut sections) = (BTreeMap::new(), Vec::new(), tables(root)?);
-    sections.push(("held-out".to_owned(), validation::table(&data)?));
+    let (mut files, mut refuted, mut sections) =
+        (BTreeMap::new(), Vec::new(), vec![("held-out".to_owned(), validation::table(&data)?)]);
     for (name, figure) in figures {
         let svg = figure.render(&data, &mut refuted).map_err(|error| format!("figure {name}: {error}"))?;
         files.insert(dir.join(format!("figures/{name}.svg")), svg.clone());
@@ -56,35 +48,6 @@ pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), S
         files.insert(path, text);
     }
     Ok((files, refuted))
-}
-
-fn tables(root: &Path) -> Result<Vec<(String, String)>, String> {
-    let comparison = compare::tables(&read_json::<Vec<_>>(&data::path(root, "comparison"))?);
-    let examples: ComparisonResults = read_json(&data::path(root, "deployments"))?;
-    let verdicts =
-        examples.verdicts().into_iter().map(|(heading, text)| format!("**{heading}.**\n{text}\n\n"));
-    let sections = [("comparison", fault_table(&comparison)?), ("verdicts", verdicts.collect())];
-    Ok(sections.map(|(name, text)| (name.to_owned(), text)).into())
-}
-
-/// One Markdown table, whose cells have the mean percentages of lost messages and unaccepted readings.
-fn fault_table(tables: &[Table]) -> Result<String, String> {
-    let [Some(lost), Some(unaccepted)] =
-        FAULT_TABLES.map(|index| tables.get(index).cloned().map(Table::into_chart))
-    else {
-        return Err("comparison.json lacks the faults; run `chaos study --only comparison`".to_owned());
-    };
-    let mut rows: Vec<Vec<String>> = vec![once(String::new()).chain(lost.cases).collect()];
-    for ((name, lost), (_, unaccepted)) in lost.figures.iter().zip(&unaccepted.figures) {
-        let cells = lost.iter().zip(unaccepted).map(|cell| match cell {
-            (Some(lost), Some(unaccepted)) => {
-                format!("{}/{}", format_number(*lost), format_number(*unaccepted))
-            }
-            _ => "-".to_owned(),
-        });
-        rows.push(once(format!("`{name}`")).chain(cells).collect());
-    }
-    Ok(table::Table::new(&[Column::LEFT, Column::RIGHT], rows).markdown())
 }
 
 fn fill_numbers(text: &str, data: &StudyData) -> Result<String, String> {

@@ -2,7 +2,7 @@
 //! subscriber, with QoS 1, on nodes under CPU quotas.
 
 use crate::study::experiment::{
-    ComparedArchitecture, CpuCosts, Experiment, Metric, NodeLayout, Percentiles, READY_MS, RunSample, percent,
+    ComparedArchitecture, CpuCosts, Experiment, Metric, Percentiles, READY_MS, RunSample, percent,
 };
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
@@ -151,13 +151,8 @@ impl PubSubPairWorkload {
         seed: u64,
     ) -> Result<Experiment, String> {
         let at = Instant::from_millis;
-        let layout = NodeLayout::new(
-            ComparedArchitecture::named(&self.architecture)?,
-            self.nodes,
-            0,
-            host.costs(costs_us),
-        );
-        let mut experiment = Experiment::new(&layout, seed, END_MS, 0);
+        let variant = ComparedArchitecture::named(&self.architecture)?;
+        let mut experiment = Experiment::local(variant, self.nodes, host.costs(costs_us), seed, END_MS);
         let quota = Some(host.quota_us.map(Duration::from_micros).into());
         experiment.environment.cpu =
             Some(CpuModel { costs_us, quota, charged_from: at(BEGIN_MS), counted: at(FROM_MS)..at(END_MS) });

@@ -28,7 +28,6 @@ pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
                 metrics.insert(name, cell.parse::<f64>().map_err(|error| format!("{name}: {error}"))?);
             }
         }
-        metrics.extend(loss_in_seconds(&parameters, &metrics).into_iter().flatten());
         let group = groups.iter().position(|(known, _)| *known == parameters).unwrap_or(groups.len());
         if group == groups.len() {
             groups.push((parameters, MetricValues::new()));
@@ -45,17 +44,6 @@ pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
     Ok(groups.into_iter().map(row).collect())
 }
 
-/// The missing readings, as the time in which all sensors produce as many. Unlike a share, this does not
-/// depend on how long the run continues after its recovery.
-fn loss_in_seconds(
-    parameters: &Map<String, Value>,
-    metrics: &BTreeMap<&str, f64>,
-) -> Option<[(&'static str, f64); 2]> {
-    let seconds = |name: &str| Some(metrics.get(name)? * parameters.get("seconds")?.as_f64()? / 100.0);
-    let (undelivered, unaccepted) = (seconds("undelivered_percent")?, seconds("unaccepted_percent")?);
-    Some([("lost_s", (undelivered - unaccepted).max(0.0)), ("unaccepted_s", unaccepted)])
-}
-
 #[cfg(test)]
 mod tests {
     use super::parse;
@@ -67,8 +55,8 @@ mod tests {
         let rows = parse(&format!("{HEADER}20,0,real,a,30,10,\n20,0,simulated,a,,,\n20,1,real,a,50,10,\n"));
         let rows = rows.expect("the file is valid");
         assert_eq!(rows.len(), 2);
-        assert_eq!(rows[0]["estimates"]["lost_s"]["mean"], 6.0);
-        assert_eq!(rows[0]["estimates"]["unaccepted_s"]["mean"], 2.0);
+        assert_eq!(rows[0]["estimates"]["undelivered_percent"]["mean"], 40.0);
+        assert_eq!(rows[0]["estimates"]["unaccepted_percent"]["mean"], 10.0);
     }
 
     #[test]

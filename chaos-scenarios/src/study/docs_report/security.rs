@@ -45,7 +45,7 @@ fn times_us(rounds: &[Value], operation: &str) -> Result<Vec<f64>, String> {
 #[cfg(test)]
 mod tests {
     use super::{Instant, SecurityCosts, costs, json};
-    use crate::study::experiment::{ComparedArchitecture, CpuCosts, Experiment, NodeLayout, READY_MS};
+    use crate::study::experiment::{ComparedArchitecture, CpuCosts, Experiment, READY_MS};
     use sim::history::Version;
     use sim::scenario::{ClientSpec, FaultKind};
     use std::time::Duration;
@@ -60,13 +60,8 @@ mod tests {
 
     /// All clients connect at once to the first node, which is down from 3 s to 4 s. Only security costs time.
     fn restart(architecture: &str, clients: u32, security: SecurityCosts) -> Experiment {
-        let layout = NodeLayout::new(
-            ComparedArchitecture::named(architecture).expect("it exists"),
-            3,
-            0,
-            CpuCosts::default(),
-        );
-        let mut experiment = Experiment::new(&layout, 0, READY_MS + 6_000, 0);
+        let variant = ComparedArchitecture::named(architecture).expect("it exists");
+        let mut experiment = Experiment::local(variant, 3, CpuCosts::default(), 0, READY_MS + 6_000);
         experiment.environment.security = Some(security);
         for client in 0..clients {
             let mut spec = ClientSpec::clean(&client.to_string(), Version::V5);

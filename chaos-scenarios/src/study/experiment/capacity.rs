@@ -109,18 +109,17 @@ impl IndexedHistory {
 
 #[cfg(test)]
 mod tests {
-    use crate::study::experiment::{
-        ComparedArchitecture, Experiment, FaultClass, FaultTarget, NodeLayout, READY_MS,
-    };
+    use crate::study::experiment::{ComparedArchitecture, Experiment, FaultClass, FaultTarget, READY_MS};
     use sim::measure::PerCpuOperation;
 
     /// Only packets cost time. A QoS 1 message takes four, so the quota allows 1,000 messages a second.
     #[test]
     fn capacity_ignores_distances_and_faults() {
         let costs = PerCpuOperation { packets: 25.0, ..PerCpuOperation::default() }.into();
-        let layout = NodeLayout::new(ComparedArchitecture::named("centralized").unwrap(), 3, 500, costs);
-        let mut experiment = Experiment::new(&layout, 0, READY_MS + 9_000, 0);
-        experiment.inject(FaultClass::NodeLost, &FaultTarget::first(&layout), READY_MS, READY_MS + 9_000);
+        let mut experiment = Experiment::local(ComparedArchitecture(0), 3, costs, 0, READY_MS + 9_000);
+        experiment.environment.wan.links.entry((0, 1)).or_default().delay = super::Duration::from_millis(500);
+        let target = FaultTarget { nodes: experiment.map.nodes().collect(), site: 0 };
+        experiment.inject(FaultClass::NodeLost, &target, READY_MS, READY_MS + 9_000);
         let capacity = experiment.saturated().unwrap().run().unwrap().capacity_per_s().unwrap();
         assert!((950.0..1_050.0).contains(&capacity), "{capacity}");
     }

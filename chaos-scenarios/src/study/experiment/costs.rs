@@ -14,7 +14,7 @@ const UNLIMITED_BYTES_PER_MS: u64 = 1 << 30;
 /// The time that a node's work takes, in microseconds. `chaos fit` writes it as JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CpuCosts {
+pub(crate) struct CpuCosts {
     /// The CPU time of each operation.
     pub cpu_us: PerCpuOperation,
     /// The shortest and the longest sync. `None` keeps the simulator's SSD.

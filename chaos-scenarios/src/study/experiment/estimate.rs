@@ -35,14 +35,11 @@ pub(crate) type MetricEstimates = BTreeMap<Metric, Estimate>;
 
 /// A row of results, with the estimates over its seeds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct EstimatedRow<R> {
+pub(crate) struct EstimatedRow<R> {
     /// The setting and its figures.
     #[serde(flatten)]
     pub row: R,
-    /// The number of runs. Result files of released versions lack this field and the estimates.
-    #[serde(default)]
-    pub(crate) runs: usize,
-    #[serde(default)]
+    runs: usize,
     pub(crate) estimates: MetricEstimates,
 }
 
@@ -91,7 +88,7 @@ pub(crate) fn significant(value: f64, digits: usize) -> f64 {
 
 /// Percentiles of a set of measurements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Percentiles {
+pub(crate) struct Percentiles {
     /// The median.
     pub p50: f64,
     /// The 99th percentile.

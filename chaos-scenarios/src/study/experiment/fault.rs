@@ -1,8 +1,8 @@
 //! The faults under which architectures are compared.
 
-use super::layout::{Experiment, NodeLayout};
+use super::layout::Experiment;
 use broker_core::ids::{NodeId, ShardId};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use sim::scenario::{Architecture, FaultKind};
 
 /// The extra latency of a slow link.
@@ -10,53 +10,47 @@ const SLOW_MS: u64 = 300;
 /// The length of the liveness phase after a permanent fault, in which clients may retry without end.
 const PERMANENT_LIVENESS_MS: u64 = 20_000;
 
-/// The kind of fault that a comparison injects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The fault of a site file. A fault that scenario files have too has the same name there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum FaultClass {
+pub(crate) enum FaultClass {
     /// No fault.
     None,
-    /// A node loses its power for six seconds.
+    /// A node loses its power.
+    #[serde(rename = "power-loss", alias = "crash")]
     Crash,
-    /// The node that leads the first shard loses its power for six seconds. Where no node leads,
-    /// the first node does.
+    /// The node that leads the first shard loses its power. Where no node leads, the first node does.
+    #[serde(rename = "crash-leader", alias = "leader-crash")]
     LeaderCrash,
-    /// A node is cut off from the others for six seconds; clients still reach it.
+    /// A node is cut off from the others; clients still reach it.
+    #[serde(rename = "isolate", alias = "partition")]
     Partition,
-    /// Everything that a node sends to other nodes takes 300 ms longer, for six seconds.
+    /// Everything that a node sends to other nodes takes 300 ms longer.
+    #[serde(rename = "peer-latency", alias = "slow-link")]
     SlowLink,
     /// Nodes are stopped cleanly and started again, one after the other.
     RollingRestart,
     /// A node and its disk are lost permanently.
+    #[serde(rename = "permanent-failure", alias = "node-lost")]
     NodeLost,
     /// Two nodes and their disks are lost permanently, at the same time. Shards have up to five
     /// replicas.
     TwoNodesLost,
-    /// A site loses its uplink for six seconds. Its clients reach only its own nodes.
+    /// All links of a site are down. Its clients reach only its own nodes.
     SiteCut,
 }
 
 impl FaultClass {
-    /// No fault, and the temporary faults of single nodes.
-    pub(crate) const ALL: [FaultClass; 6] = [
-        FaultClass::None,
-        FaultClass::Crash,
-        FaultClass::LeaderCrash,
-        FaultClass::Partition,
-        FaultClass::SlowLink,
-        FaultClass::RollingRestart,
-    ];
-
     /// The name in a deployment file.
     pub(crate) fn name(self) -> &'static str {
         match self {
             FaultClass::None => "none",
-            FaultClass::Crash => "crash",
-            FaultClass::LeaderCrash => "leader-crash",
-            FaultClass::Partition => "partition",
-            FaultClass::SlowLink => "slow-link",
+            FaultClass::Crash => "power-loss",
+            FaultClass::LeaderCrash => "crash-leader",
+            FaultClass::Partition => "isolate",
+            FaultClass::SlowLink => "peer-latency",
             FaultClass::RollingRestart => "rolling-restart",
-            FaultClass::NodeLost => "node-lost",
+            FaultClass::NodeLost => "permanent-failure",
             FaultClass::TwoNodesLost => "two-nodes-lost",
             FaultClass::SiteCut => "site-cut",
         }
@@ -84,13 +78,6 @@ pub(crate) struct FaultTarget {
     pub(crate) nodes: Vec<NodeId>,
     /// The site that is cut off.
     pub(crate) site: usize,
-}
-
-impl FaultTarget {
-    /// The first nodes, and the last site.
-    pub(crate) fn first(layout: &NodeLayout) -> Self {
-        FaultTarget { nodes: (1..=layout.nodes()).map(NodeId).collect(), site: layout.sites as usize - 1 }
-    }
 }
 
 impl Experiment {
@@ -143,15 +130,8 @@ impl Experiment {
     }
 
     fn cut_off(&mut self, site: usize, from_ms: u64, until_ms: u64) {
-        let sites = self.map.sites.len();
-        for (one, other) in (0..sites).flat_map(|other| (0..other).map(move |one| (one, other))) {
-            // The uplink of a site also carries its connections to all lower sites, unless they have own paths.
-            if site == 0 || [one, other].contains(&site) {
-                let client = self.separate_path(one, other);
-                if [one, other].contains(&site) {
-                    self.fault(from_ms, until_ms, FaultKind::HalfOpen { client });
-                }
-            }
+        for other in (0..self.map.names.len()).filter(|other| *other != site) {
+            self.cut_link((site, other), &(from_ms..until_ms));
         }
         let (cut, rest): (Vec<NodeId>, Vec<NodeId>) =
             self.map.nodes().partition(|node| self.map.site_of(*node) == site);

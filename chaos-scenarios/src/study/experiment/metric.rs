@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// From this load on, a queue does not drain.
+pub(crate) const SATURATED_PERCENT: f64 = 95.0;
+
 /// The values of one run. A metric that does not apply to the run is absent.
 pub(crate) type RunSample = BTreeMap<Metric, f64>;
 
@@ -26,11 +29,6 @@ pub(crate) enum Metric {
     DuplicatedPercent,
     /// Surplus copies, and deliveries after a later message of the same publisher.
     DuplicatedOrReorderedPercent,
-    /// Publishes of the faulty node's clients that were acknowledged during the fault, relative to the
-    /// fault-free rate.
-    ServedPercent,
-    /// Like `ServedPercent`, for the clients of all other nodes.
-    OthersServedPercent,
     P50Ms,
     P99Ms,
     /// The median latency with publisher and subscriber at the same site.
@@ -50,14 +48,8 @@ pub(crate) enum Metric {
     LongestDelayMs,
     /// The 99th percentile of the time from a disconnection to the next CONNACK.
     ReconnectMs,
-    /// The 99th percentile of the subscribers' longest gaps between deliveries.
-    SilenceMs,
-    /// The longest time after SUBACK at which a published message was missed.
-    MissedMs,
     /// The mean CPU usage of the busiest node. 100 is one core.
     BusiestCpuPercent,
-    /// The client packets of the busiest node, relative to the mean.
-    Imbalance,
     /// The client packets of one node in its busiest second.
     PeakPacketsPerS,
     FramesPerMessage,
@@ -94,59 +86,24 @@ pub(crate) enum Metric {
     LinkUpkeepKbPerS,
     /// The traffic for sessions and subscriptions during the warm-up.
     InitialSubscriptionsKb,
-    /// The highest load of a link in one direction, relative to its bandwidth.
+    /// The share of the time in which the busiest direction of a link was transmitting.
     BusiestLinkPercent,
+    Machines,
+    /// The accepted part of `UndeliveredPercent`, as the time in which all publishers produce as many readings.
+    /// Unlike a share, it does not depend on how long the run continues after its recovery.
+    LostS,
+    /// Like `LostS`, for `UnacceptedPercent`.
+    UnacceptedS,
+    /// In a breakdown by time, the readings so far that no subscriber has received.
+    MissingReadings,
+    /// In a breakdown by percentile, the latency.
+    LatencyMs,
 }
 
 impl Metric {
-    pub(crate) fn unit(self) -> &'static str {
-        match self {
-            Metric::LostPercent
-            | Metric::LostQos0Percent
-            | Metric::UnacceptedPercent
-            | Metric::UndeliveredPercent
-            | Metric::UndeliveredQos0Percent
-            | Metric::DuplicatedPercent
-            | Metric::DuplicatedOrReorderedPercent
-            | Metric::ServedPercent
-            | Metric::OthersServedPercent
-            | Metric::BusiestSharePercent
-            | Metric::LatePercent
-            | Metric::LocalPercent
-            | Metric::BusiestLinkPercent
-            | Metric::BusiestCpuPercent => " %",
-            Metric::P50Ms
-            | Metric::MeanMs
-            | Metric::P99Ms
-            | Metric::LocalP50Ms
-            | Metric::LocalP99Ms
-            | Metric::SteadyP90Ms
-            | Metric::SteadyP99Ms
-            | Metric::SteadyLocalP99Ms
-            | Metric::LongestDelayMs
-            | Metric::ReconnectMs
-            | Metric::SilenceMs
-            | Metric::HealthyP50Ms
-            | Metric::HealthyP99Ms
-            | Metric::OutageMs
-            | Metric::OngoingOutageMs
-            | Metric::MissedMs => " ms",
-            Metric::CpuUs => " µs",
-            Metric::DetectionS | Metric::RecoveryS => " s",
-            Metric::FrameKbPerS
-            | Metric::LinkKbPerS
-            | Metric::LinkDataKbPerS
-            | Metric::LinkSubscriptionsKbPerS
-            | Metric::LinkUpkeepKbPerS
-            | Metric::InitialSubscriptionsKb => " kB",
-            Metric::Imbalance
-            | Metric::SteadyDeliveries
-            | Metric::PeakPacketsPerS
-            | Metric::FramesPerMessage
-            | Metric::CapacityPerS
-            | Metric::OfferedPerS
-            | Metric::DeliveredPerS => "",
-        }
+    /// The name in result files, such as `p99_ms`.
+    pub(crate) fn name(self) -> String {
+        serde_json::json!(self).as_str().expect("a metric serializes as its name").to_owned()
     }
 
     /// The highest possible value.
@@ -158,6 +115,7 @@ impl Metric {
             Metric::UndeliveredPercent,
             Metric::UndeliveredQos0Percent,
             Metric::BusiestCpuPercent,
+            Metric::BusiestLinkPercent,
             Metric::LocalPercent,
         ];
         if shares.contains(&self) { 100.0 } else { f64::INFINITY }

@@ -1,39 +1,38 @@
 //! The parts that all comparisons of architectures share: the layout of a run, its faults, its metrics, and
 //! their statistics over seeds.
 
+mod breakdown;
 mod capacity;
 mod costs;
 mod delays;
 mod estimate;
 mod fault;
+pub(crate) mod format;
 mod layout;
 mod metric;
 mod observation;
 mod outage;
-pub(crate) mod page;
 mod placement;
 pub(crate) mod plot;
 mod profile;
+mod sample;
 mod site_links;
 mod site_map;
-mod table;
 mod tally;
 mod traffic;
 
-pub use costs::CpuCosts;
-pub(crate) use costs::{calibrated_costs, read_costs};
-pub(crate) use estimate::{Estimate, MetricEstimates, estimates, round, significant};
-pub use estimate::{EstimatedRow, Percentiles};
-pub use fault::FaultClass;
-pub(crate) use fault::FaultTarget;
-pub use layout::ComparedArchitecture;
-pub(crate) use layout::{Experiment, NodeLayout, READY_MS, periodic, qos};
-pub(crate) use metric::{Metric, RunSample, percent};
+pub(crate) use breakdown::Breakdown;
+pub(crate) use costs::{CpuCosts, calibrated_costs, read_costs};
+pub(crate) use estimate::{
+    Estimate, EstimatedRow, MetricEstimates, Percentiles, estimates, round, significant,
+};
+pub(crate) use fault::{FaultClass, FaultTarget};
+pub(crate) use layout::{ComparedArchitecture, Experiment, LIVENESS_MS, READY_MS, periodic, qos};
+pub(crate) use metric::{Metric, RunSample, SATURATED_PERCENT, percent};
 pub(crate) use observation::IndexedHistory;
 pub(crate) use profile::ClientProfile;
-pub(crate) use site_map::{Link, SiteMap};
-pub(crate) use table::MetricDescription;
-pub use table::Table;
+pub(crate) use sample::RunMetrics;
+pub(crate) use site_map::{Link, OutageSchedule, SiteMap};
 pub(crate) use tally::RunTally;
 pub(crate) use traffic::SiteTraffic;
 
@@ -62,7 +61,7 @@ pub(crate) fn run_seeds<C: Sync, R: Send>(
 ///
 /// # Errors
 /// If a row cannot be serialized.
-pub fn json_lines<R: serde::Serialize>(rows: &[R]) -> Result<String, String> {
+pub(crate) fn json_lines<R: serde::Serialize>(rows: &[R]) -> Result<String, String> {
     let lines: Result<Vec<String>, _> = rows.iter().map(serde_json::to_string).collect();
     Ok(format!("[\n{}\n]\n", lines.map_err(|error| error.to_string())?.join(",\n")))
 }

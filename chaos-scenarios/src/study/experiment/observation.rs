@@ -14,6 +14,7 @@ use std::ops::Range;
 const EVENTS_MAX: u64 = 100_000;
 
 /// A message that a publisher has produced, and has buffered or sent.
+#[derive(Clone)]
 pub(crate) struct Message {
     /// When the message was produced. If its client was offline on schedule, the time of its first
     /// transmission. `None` for a message of the warm-up.
@@ -37,13 +38,13 @@ pub(crate) struct MessageArrival {
 }
 
 /// The history of one client.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ClientLog {
     pub(super) topics: Vec<TopicName>,
     /// The client's messages, indexed by their sequence number.
     pub(crate) messages: Vec<Message>,
-    /// The times of the readings that the client discarded although it was online.
-    pub(super) discarded: Vec<Instant>,
+    /// The readings that the client discarded although it was online.
+    pub(super) discarded: Vec<(Instant, QoS)>,
     pub(super) filters: BTreeMap<String, (TopicFilter, QoS)>,
     /// The time of the first SUBACK.
     pub(crate) subscribed: Option<Instant>,
@@ -55,12 +56,9 @@ pub(crate) struct ClientLog {
 }
 
 /// The indexed history of a run.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct IndexedHistory {
     pub(crate) clients: Vec<ClientLog>,
-    /// The messages that were discarded because the buffer of an online publisher was full: those with QoS 0,
-    /// and the others.
-    pub(super) overflowed: [u64; 2],
     pub(crate) reconnect_ms: Vec<u64>,
     /// The client packets of each node in each second.
     pub(crate) packets: BTreeMap<(NodeId, u64), u64>,
@@ -70,7 +68,7 @@ pub(crate) struct IndexedHistory {
     pub(crate) operations: Vec<PerCpuOperation>,
     /// The traffic from each site to each other site.
     pub(super) link_bytes: BTreeMap<(usize, usize), LinkBytes>,
-    measured: Range<Instant>,
+    pub(super) measured: Range<Instant>,
     nodes: BTreeMap<ConnId, NodeId>,
     unacknowledged: BTreeMap<(ClientIndex, u16), MessageId>,
 }
@@ -149,8 +147,7 @@ impl IndexedHistory {
     fn on_reading(&mut self, SentReading { client, number, at, qos, is_online }: SentReading) {
         let Some(number) = number else {
             let is_online = is_online && at >= self.measured.start;
-            self.overflowed[usize::from(qos != QoS::AtMostOnce)] += u64::from(is_online);
-            self.clients[client.index()].discarded.extend(is_online.then_some(at));
+            self.clients[client.index()].discarded.extend(is_online.then_some((at, qos)));
             return;
         };
         let message = |produced| Message { produced, accepted: None, qos, topic: None, arrivals: Vec::new() };

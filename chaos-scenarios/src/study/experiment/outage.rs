@@ -68,7 +68,7 @@ fn readings(publisher: &ClientLog, topic: usize, members: &[usize]) -> Vec<(Inst
         let arrivals = candidates.filter(|it| members.binary_search(&it.client.index()).is_ok());
         Some((message.produced?, arrivals.map(|it| it.at).min()))
     });
-    kept.chain(publisher.discarded.iter().map(|at| (*at, None))).collect()
+    kept.chain(publisher.discarded.iter().map(|(at, _)| (*at, None))).collect()
 }
 
 /// The time from each reading until it or a later one arrives, or else until `end`. The newest comes first.

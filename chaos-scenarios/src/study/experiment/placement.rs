@@ -51,12 +51,16 @@ impl Experiment {
     }
 }
 
-fn salted(topic: &str, seed: u64) -> String {
+pub(super) fn salted(topic: &str, seed: u64) -> String {
     if let Some((group, filter)) = topic.strip_prefix("$share/").and_then(|rest| rest.split_once('/')) {
         return format!("$share/{group}/{}", salted(filter, seed));
     }
     let (first, rest) = topic.split_at(topic.find('/').unwrap_or(topic.len()));
-    if first.starts_with(['+', '#', '$']) { topic.to_owned() } else { format!("{first}-{seed}{rest}") }
+    if seed == 0 || first.starts_with(['+', '#', '$']) {
+        topic.to_owned()
+    } else {
+        format!("{first}-{seed}{rest}")
+    }
 }
 
 #[cfg(test)]

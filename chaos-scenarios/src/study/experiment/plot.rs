@@ -1,9 +1,12 @@
 //! Arranges means and their confidence intervals as the curves and panels of a chart.
 
 use super::estimate::Estimate;
+use super::format::short;
 use super::metric::Metric;
-use super::page::short;
 use quorate_common::chart::{self, Axis, DisplayMedium, Point, Series, SeriesShape};
+
+/// The dash patterns of successive curves, which distinguish them without colour.
+pub(crate) const DASHES: [&str; 6] = ["none", "6 3", "2 3", "12 4 3 4", "12 5", "20 4"];
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum AxisScale {
@@ -26,7 +29,15 @@ pub(crate) struct PlotPanel {
     y_label: String,
     metric: Metric,
     scale: AxisScale,
-    curves: Vec<(PlotCurve, Vec<(f64, Estimate)>)>,
+    curves: Vec<(PlotCurve, Vec<PlotPoint>)>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct PlotPoint {
+    pub(crate) x: f64,
+    pub(crate) estimate: Estimate,
+    /// Whether one of its runs was saturated or unfinished.
+    pub(crate) is_doubtful: bool,
 }
 
 /// An entry of the legend.
@@ -34,8 +45,10 @@ pub(crate) struct PlotPanel {
 pub(crate) struct PlotCurve {
     pub(crate) name: String,
     pub(crate) colour: &'static str,
-    /// A dashed curve also has hollow markers.
-    pub(crate) is_dashed: bool,
+    /// The index of its marker, which distinguishes it without colour.
+    pub(crate) marker: usize,
+    pub(crate) dashes: &'static str,
+    pub(crate) is_hollow: bool,
 }
 
 impl AxisScale {
@@ -49,14 +62,14 @@ impl PlotPanel {
         PlotPanel { title, y_label, metric, scale, curves: Vec::new() }
     }
 
-    pub(crate) fn add(&mut self, curve: PlotCurve, x: f64, estimate: Estimate) {
+    pub(crate) fn add(&mut self, curve: PlotCurve, point: PlotPoint) {
         let index = self.curves.iter().position(|(known, _)| *known == curve).unwrap_or(self.curves.len());
         if index == self.curves.len() {
             self.curves.push((curve, Vec::new()));
         }
-        if self.scale.apply(estimate.mean).is_finite() {
+        if self.scale.apply(point.estimate.mean).is_finite() {
             let points = &mut self.curves[index].1;
-            points.insert(points.partition_point(|point| point.0 < x), (x, estimate));
+            points.insert(points.partition_point(|other| other.x < point.x), point);
         }
     }
 
@@ -67,13 +80,18 @@ impl PlotPanel {
     }
 
     fn series(&self, x_scale: AxisScale) -> Vec<Series> {
-        let point = |&(x, estimate): &(f64, Estimate)| {
+        let point = |&PlotPoint { x, estimate, is_doubtful }: &PlotPoint| {
             let [low, mean, high] = self.levels(estimate);
-            Point { interval: Some((low, high)), ..Point::new(x_scale.apply(x), mean) }
+            Point {
+                interval: Some((low, high)),
+                is_highlighted: is_doubtful,
+                ..Point::new(x_scale.apply(x), mean)
+            }
         };
         let series = self.curves.iter().map(|(curve, points)| Series {
-            dashes: if curve.is_dashed { "5 4" } else { "none" },
-            is_hollow: curve.is_dashed,
+            marker: curve.marker,
+            dashes: curve.dashes,
+            is_hollow: curve.is_hollow,
             points: points.iter().map(point).collect(),
             ..Series::new(&curve.name, curve.colour)
         });
@@ -92,12 +110,15 @@ impl Plot {
             series: panel.series(x_scale),
             event: None,
         });
-        let mut points = self.panels.iter().flat_map(|panel| &panel.curves).flat_map(|(_, points)| points);
-        let caption = match points.any(|(_, estimate)| estimate.margin.is_some()) {
-            true => "Means over seeds, with 95 % confidence intervals",
-            false => "One seed, so there are no confidence intervals",
+        let points = || self.panels.iter().flat_map(|panel| &panel.curves).flat_map(|(_, points)| points);
+        let mut caption = match points().any(|point| point.estimate.margin.is_some()) {
+            true => "Means over seeds, with 95 % confidence intervals".to_owned(),
+            false => "One seed, so there are no confidence intervals".to_owned(),
         };
-        chart::svg(&Vec::from_iter(panels), caption, DisplayMedium::File)
+        if points().any(|point| point.is_doubtful) {
+            caption += "\nIn a square: a saturated or unfinished run, so the value depends on its length";
+        }
+        chart::svg(&Vec::from_iter(panels), &caption, DisplayMedium::File)
     }
 
     fn x_axis(&self, scale: AxisScale) -> Axis {
@@ -112,13 +133,13 @@ impl Plot {
 
     fn y_axis(&self, panel: &PlotPanel) -> Axis {
         // Milliseconds already have a prefix, so they get no second one.
-        let label: fn(f64) -> String = match panel.metric.unit() {
-            " ms" => |value| super::significant(value, 3).to_string(),
-            _ => short,
+        let label: fn(f64) -> String = match panel.metric.name().ends_with("_ms") {
+            true => |value| super::significant(value, 3).to_string(),
+            false => short,
         };
         let curves =
             self.panels.iter().filter(|other| other.metric == panel.metric).flat_map(|it| &it.curves);
-        let levels = curves.flat_map(|(_, points)| points).flat_map(|point| panel.levels(point.1));
+        let levels = curves.flat_map(|(_, points)| points).flat_map(|point| panel.levels(point.estimate));
         let levels = levels.filter(|level| level.is_finite());
         match panel.scale {
             AxisScale::Linear => Axis::from_zero(&panel.y_label, levels.fold(0.0, f64::max), label),

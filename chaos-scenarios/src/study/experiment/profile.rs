@@ -80,7 +80,7 @@ impl Experiment {
 mod tests {
     use super::{ClientProfile, Experiment};
     use crate::study::experiment::{
-        ComparedArchitecture, CpuCosts, FaultClass, FaultTarget, NodeLayout, READY_MS, periodic,
+        ComparedArchitecture, CpuCosts, FaultClass, FaultTarget, READY_MS, periodic,
     };
     use broker_core::time::Instant;
     use sim::history::{QoS, Version};
@@ -90,13 +90,8 @@ mod tests {
     /// connection, and whether a node has acknowledged all its readings.
     fn failover(profile: ClientProfile) -> (u64, bool) {
         let at = |ms: u64| Instant::from_millis(READY_MS + ms);
-        let layout = NodeLayout::new(
-            ComparedArchitecture::named("flooding").expect("it exists"),
-            2,
-            0,
-            CpuCosts::default(),
-        );
-        let mut experiment = Experiment::new(&layout, 0, READY_MS + 35_000, 0);
+        let flooding = ComparedArchitecture::named("flooding").expect("it exists");
+        let mut experiment = Experiment::local(flooding, 2, CpuCosts::default(), 0, READY_MS + 35_000);
         let topic = Some("lab/t".to_owned());
         let spec = ClientSpec {
             nodes: experiment.assign_nodes(0),
@@ -115,7 +110,7 @@ mod tests {
         experiment.set_profile(sensor, profile);
         experiment.inject(
             FaultClass::NodeLost,
-            &FaultTarget::first(&layout),
+            &FaultTarget { nodes: experiment.map.nodes().collect(), site: 0 },
             READY_MS + 4_500,
             READY_MS + 35_000,
         );

@@ -1,87 +1,83 @@
-//! Gives the links between the sites of an [`Experiment`] their delays, bandwidths and losses.
+//! Connects the sites of an [`Experiment`] by links, and its clusters by bridges.
 
 use super::layout::Experiment;
-use super::site_map::{Link, SiteMap};
-use broker_core::time::Duration;
-use sans_io_sim::Rng;
-use sans_io_sim::fault::retransmission_delay;
-use sim::history::{ClientIndex, Version};
-use sim::measure::SiteLink;
-use sim::scenario::{Architecture, ClientSpec, Direction, FaultKind};
-
-/// As between nodes, each direction of a lossy link draws a retransmission at this interval.
-const PACKET_INTERVAL_MS: u64 = 50;
+use super::placement::salted;
+use super::site_map::Link;
+use broker_core::internal::bridge::RULES_MAX;
+use broker_core::time::{Duration, Instant};
+use sim::history::Version;
+use sim::scenario::{Architecture, Backoff, ClientSpec, FaultKind};
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 impl Experiment {
-    /// Moves the nodes to the sites of `map`, and gives each link its properties. No client may exist yet.
-    pub(crate) fn set_map(&mut self, map: SiteMap) {
-        self.environment.wan.node_sites.clone_from(&map.node_sites);
-        for (&(one, other), link) in &map.links {
-            let path = self.own_path(one, other);
-            self.fault(
-                0,
-                self.scenario.phases.safety_ms,
-                FaultKind::Latency { client: path, extra_ms: link.delay_ms },
-            );
-            let (delay, bytes_per_ms) =
-                (Duration::from_millis(link.delay_ms), link.kbit_per_s.map(|kbit| kbit / 8));
-            self.environment.wan.links.insert((one, other), SiteLink { delay, bytes_per_ms, path });
-            self.stall_for_losses(path, link.loss_percent);
-        }
-        let has_costs = matches!(self.scenario.architecture, Architecture::Federated(_));
-        for (from, to) in map.nodes().flat_map(|from| map.nodes().map(move |to| (from, to))) {
-            let Link { delay_ms, loss_percent: percent, .. } = map.link(map.site_of(from), map.site_of(to));
-            if has_costs && from < to {
-                self.environment.routing.set_link_cost(from, to, delay_ms as u32);
-            }
-            if percent > 0 && !self.is_bridged {
-                self.fault(self.start_ms, self.end_ms, FaultKind::PacketLoss { from, to, percent });
+    /// Gives the links of the map their properties. The warm-up must be set.
+    pub(crate) fn connect_sites(&mut self) {
+        for (sites, link) in self.map.links.clone().into_iter().filter(|(_, link)| *link != Link::default()) {
+            let modelled = self.environment.wan.links.entry(sites).or_default();
+            (modelled.delay, modelled.kbit_per_s, modelled.loss_percent) =
+                (Duration::from_millis(link.delay_ms), link.kbit_per_s, link.loss_percent);
+            let measured_ms = self.start_ms..self.end_ms;
+            for period_ms in link.outage.iter().flat_map(|outage| outage.periods_ms(measured_ms.clone())) {
+                self.cut_link(sites, &period_ms);
+                self.block_peers(sites, &period_ms);
             }
         }
-        self.map = map;
-    }
-
-    /// The placeholder client of the link between two sites, which is added if they share one with other sites.
-    pub(super) fn separate_path(&mut self, one: usize, other: usize) -> ClientIndex {
-        let key = (one.min(other), one.max(other));
-        if let Some(link) = self.environment.wan.links.get(&key) {
-            return link.path;
-        }
-        let path = self.own_path(key.0, key.1);
-        if key.0 > 0 {
-            let kind = FaultKind::Latency { client: path, extra_ms: self.map.site_latency_ms };
-            self.fault(0, self.scenario.phases.safety_ms, kind);
-        }
-        // The nodes already have the uniform delay.
-        self.environment.wan.links.insert(key, SiteLink { delay: Duration::ZERO, bytes_per_ms: None, path });
-        path
-    }
-
-    /// A site's uplink leads to the first site, as its bridge does. Any other pair gets a new placeholder.
-    fn own_path(&mut self, lower: usize, higher: usize) -> ClientIndex {
-        match lower {
-            0 => self.environment.wan.uplinks[higher - 1],
-            _ => self
-                .client(higher as u32, ClientSpec { connect_at: None, ..ClientSpec::clean("", Version::V5) }),
+        if matches!(self.scenario.architecture, Architecture::Federated(_)) {
+            let map = &self.map;
+            for (from, to) in map
+                .nodes()
+                .flat_map(|to| map.nodes().filter(move |from| *from < to).map(move |from| (from, to)))
+            {
+                let cost = map.link(map.site_of(from), map.site_of(to)).delay_ms as u32;
+                self.environment.routing.set_link_cost(from, to, cost);
+            }
         }
     }
 
-    /// Emulates packet loss for clients and bridges: their connections stall until a retransmission arrives.
-    fn stall_for_losses(&mut self, client: ClientIndex, percent: u8) {
-        let mut rng = Rng::from_seed(self.scenario.seed).fork(&format!("loss of {client}"));
-        for direction in [Direction::ToBroker, Direction::ToClient].into_iter().filter(|_| percent > 0) {
-            let mut at_ms = self.start_ms;
-            while at_ms < self.end_ms {
-                let stall_ms = retransmission_delay(|| rng.chance(percent.into(), 100)).as_millis() as u64;
-                if stall_ms > 0 {
-                    self.fault(
-                        at_ms,
-                        self.end_ms.min(at_ms + stall_ms),
-                        FaultKind::Stall { client, direction },
-                    );
-                }
-                at_ms += stall_ms + PACKET_INTERVAL_MS;
+    /// Makes a link lose all packets. The simulated nodes notice a silent peer only if a fault blocks it too.
+    pub(super) fn cut_link(&mut self, (one, other): (usize, usize), period_ms: &Range<u64>) {
+        let link = self.environment.wan.links.entry((one.min(other), one.max(other))).or_default();
+        link.outages.push(Instant::from_millis(period_ms.start)..Instant::from_millis(period_ms.end));
+    }
+
+    fn block_peers(&mut self, (one, other): (usize, usize), period_ms: &Range<u64>) {
+        let map = &self.map;
+        let pairs =
+            map.nodes_at(one).flat_map(|from| map.nodes_at(other).map(move |to| [(from, to), (to, from)]));
+        for (from, to) in Vec::from_iter(pairs.flatten().filter(|_| map.clusters[one] == map.clusters[other]))
+        {
+            self.fault(period_ms.start, period_ms.end, FaultKind::PeerBlock { from, to });
+        }
+    }
+
+    /// Bridges each other cluster to the first one. `filters` has the subscriptions at each cluster. A bridge carries
+    /// only the topics that have a subscriber beyond it.
+    pub(crate) fn bridge_clusters(&mut self, keep_alive_s: u16, filters: &[BTreeSet<String>]) {
+        let seed = self.scenario.seed;
+        let beyond = |is_beyond: &dyn Fn(usize) -> bool| {
+            let wanted = (0..filters.len()).filter(|cluster| is_beyond(*cluster)).flat_map(|it| &filters[it]);
+            let wanted = BTreeSet::from_iter(wanted.map(|filter| salted(filter, seed)));
+            // A bridge needs at least one filter.
+            match wanted.len() > RULES_MAX || filters.iter().all(BTreeSet::is_empty) {
+                true => vec!["#".to_owned()],
+                false => Vec::from_iter(wanted),
             }
+        };
+        // Each fault takes its cluster from the end of the remaining nodes.
+        for cluster in (1..self.map.cluster_count()).rev() {
+            let mut spec =
+                ClientSpec { connect_at: None, keep_alive_s, ..ClientSpec::clean("", Version::V5) };
+            // The defaults of `[[bridge]]`.
+            spec.conduct.backoff = Backoff { first_ms: 500, max_ms: 10_000 };
+            let client = self.client(0, spec);
+            let nodes = self.map.node_sites.iter().filter(|site| self.map.clusters[**site] == cluster);
+            let remote_nodes = u8::try_from(nodes.count()).expect("the nodes are limited");
+            self.fault(0, 0, FaultKind::BridgedSites { remote_nodes, client, both_dial: false });
+            self.environment
+                .wan
+                .bridge_filters
+                .push([beyond(&|it| it != cluster), beyond(&|it| it == cluster)]);
         }
     }
 }

@@ -58,6 +58,7 @@ pub(crate) struct RunTally {
 
 struct TallyBuilder<'a> {
     experiment: &'a Experiment,
+    history: &'a IndexedHistory,
     clients: &'a [ClientLog],
     tally: RunTally,
 }
@@ -78,13 +79,9 @@ impl RunTally {
                 observation.operations.iter().map(|node| node.cost_us(cpu.costs_us)).fold(0.0, f64::max);
             busiest_us * 100.0 / cpu.counted.end.saturating_since(cpu.counted.start).as_micros() as f64
         });
-        let [qos0, acknowledged] = observation.overflowed.map(|count| LossCounts {
-            readings: count,
-            unaccepted: count,
-            ..LossCounts::default()
-        });
-        let tally = RunTally { acknowledged, qos0, busiest_cpu_percent, ..RunTally::default() };
-        let mut counter = TallyBuilder { experiment, clients: &observation.clients, tally };
+        let tally = RunTally { busiest_cpu_percent, ..RunTally::default() };
+        let mut counter =
+            TallyBuilder { experiment, history: observation, clients: &observation.clients, tally };
         for (publisher, log) in observation.clients.iter().enumerate() {
             let mut matching = vec![Vec::new(); log.topics.len()];
             for (topic, matching) in log.topics.iter().zip(&mut matching) {
@@ -96,24 +93,10 @@ impl RunTally {
         counter.tally
     }
 
-    /// The missing deliveries of all QoS levels.
-    pub(crate) fn lost(&self) -> u64 {
-        self.acknowledged.lost + self.qos0.lost
-    }
-
     /// The loss as an application sees it, whether or not the broker had accepted the readings.
-    pub(crate) fn undelivered(&self) -> impl Iterator<Item = (Metric, f64)> {
+    fn undelivered(&self) -> impl Iterator<Item = (Metric, f64)> {
         let reliable = Metric::UndeliveredPercent.with(self.acknowledged.undelivered_percent());
         reliable.into_iter().chain(Metric::UndeliveredQos0Percent.with(self.qos0.undelivered_percent()))
-    }
-
-    pub(crate) fn mean_latency_ms(&self) -> Option<f64> {
-        let count = self.latencies_us.len();
-        (count > 0).then(|| self.latencies_us.iter().sum::<u64>() as f64 / count as f64 / 1_000.0)
-    }
-
-    pub(crate) fn local_percent(&self) -> Option<f64> {
-        percent(self.local_latencies_us.len() as u64, self.latencies_us.len() as u64)
     }
 
     fn losses(&mut self, qos: QoS) -> &mut LossCounts {
@@ -127,6 +110,7 @@ impl RunTally {
             percentiles(&self.local_latencies_us),
             &self.steady_latencies_us,
         );
+        let count = self.latencies_us.len();
         let values = [
             Metric::LostPercent.with(percent(self.acknowledged.lost, self.acknowledged.owed)),
             Metric::LostQos0Percent.with(percent(self.qos0.lost, self.qos0.owed)),
@@ -137,6 +121,9 @@ impl RunTally {
             Metric::DuplicatedPercent.with(percent(self.duplicated, self.delivered)),
             Metric::DuplicatedOrReorderedPercent
                 .with(percent(self.duplicated + self.reordered, self.delivered)),
+            Metric::MeanMs
+                .with((count > 0).then(|| self.latencies_us.iter().sum::<u64>() as f64 / count as f64 / 1e3)),
+            Metric::LocalPercent.with(percent(self.local_latencies_us.len() as u64, count as u64)),
             Metric::P50Ms.with(all.map(|all| all.p50)),
             Metric::P99Ms.with(all.map(|all| all.p99)),
             Metric::LocalP50Ms.with(local.map(|local| local.p50)),
@@ -148,10 +135,40 @@ impl RunTally {
     }
 }
 
+impl IndexedHistory {
+    /// The loss, the latency and the rate of the deliveries that `tally` has counted.
+    pub(super) fn delivery_metrics(&self, experiment: &Experiment, tally: &RunTally) -> RunSample {
+        let mut sample = tally.sample();
+        sample.extend(tally.undelivered().chain(self.delays(experiment).into_iter().flatten()));
+        let seconds = self.measured.end.saturating_since(self.measured.start).as_secs_f64().max(0.001);
+        sample.insert(Metric::DeliveredPerS, tally.arrived_in_time as f64 / seconds);
+        // If no delivery was expected, a loss of 0 % would wrongly suggest that everything arrived.
+        for (lost, undelivered) in [
+            (Metric::LostPercent, Metric::UndeliveredPercent),
+            (Metric::LostQos0Percent, Metric::UndeliveredQos0Percent),
+        ] {
+            if !sample.contains_key(&lost) && sample.get(&undelivered) == Some(&0.0) {
+                sample.remove(&undelivered);
+            }
+        }
+        if let Some(undelivered) = sample.get(&Metric::UndeliveredPercent).copied() {
+            let unaccepted =
+                percent(tally.acknowledged.unaccepted, tally.acknowledged.readings).unwrap_or(0.0);
+            sample.insert(Metric::LostS, (undelivered - unaccepted).max(0.0) * seconds / 100.0);
+            sample.insert(Metric::UnacceptedS, unaccepted * seconds / 100.0);
+        }
+        sample
+    }
+}
+
 impl TallyBuilder<'_> {
     /// `groups` has the subscribers of each of the publisher's topics.
     fn count_publisher(&mut self, publisher: usize, groups: &[Vec<&FilterSubscribers>]) {
         let log = &self.clients[publisher];
+        for (_, qos) in &log.discarded {
+            let losses = self.tally.losses(*qos);
+            (losses.readings, losses.unaccepted) = (losses.readings + 1, losses.unaccepted + 1);
+        }
         // For each subscriber and topic, the earliest arrival of a later message.
         let mut later: BTreeMap<(ClientIndex, usize), Instant> = BTreeMap::new();
         for message in log.messages.iter().rev() {
@@ -193,10 +210,9 @@ impl TallyBuilder<'_> {
 
     /// A shared subscription counts once.
     fn arrived_in_time(&self, message: &Message, topic: &TopicName, groups: &[&FilterSubscribers]) -> u64 {
-        let window = self.experiment.start_ms..self.experiment.end_ms;
         let timely = || {
             by_client(message)
-                .filter(|copies| window.contains(&copies[0].at.as_millis()))
+                .filter(|copies| self.history.measured.contains(&copies[0].at))
                 .map(|it| it[0].client)
         };
         let surplus = |group: &&FilterSubscribers| {

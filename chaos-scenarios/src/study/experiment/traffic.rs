@@ -40,20 +40,17 @@ impl IndexedHistory {
     /// The totals over all links, and the load of each. Neither exists if there is only one site.
     pub(crate) fn traffic(&self, experiment: &Experiment) -> (RunSample, SiteTraffic) {
         let (map, ms) = (&experiment.map, (experiment.end_ms - experiment.start_ms).max(1) as f64);
-        let mut sites: Vec<usize> = (0..map.sites.len()).collect();
-        sites.sort_by_key(|site| map.sites[*site].0);
         let (mut traffic, mut totals, mut busiest) = (SiteTraffic::default(), [0.0; 3], None);
-        for (from, &from_site) in sites.iter().enumerate() {
+        for (from, name) in map.names.iter().enumerate() {
             let nodes = experiment.scenario.topology.nodes.iter().zip(&map.node_sites);
-            let nodes = nodes.filter(|(_, site)| **site == from_site).map(|(spec, _)| spec.node.0).collect();
-            traffic.sites.push(SiteNodes { name: map.sites[from_site].1.clone(), nodes });
-            for (to, &to_site) in sites.iter().enumerate().filter(|(to, _)| *to != from) {
+            let nodes = nodes.filter(|(_, site)| **site == from).map(|(spec, _)| spec.node.0).collect();
+            traffic.sites.push(SiteNodes { name: name.clone(), nodes });
+            for to in (0..map.names.len()).filter(|to| *to != from) {
                 let (link, bytes) =
-                    (map.link(from_site, to_site), self.link_bytes.get(&(from_site, to_site)));
-                let bytes = bytes.copied().unwrap_or_default();
+                    (map.link(from, to), self.link_bytes.get(&(from, to)).copied().unwrap_or_default());
                 let kb_per_s = [bytes.data, bytes.subscriptions, bytes.upkeep].map(|bytes| bytes as f64 / ms);
                 totals = std::array::from_fn(|index| totals[index] + kb_per_s[index]);
-                let percent = link.kbit_per_s.map(|kbit| kb_per_s.iter().sum::<f64>() * 800.0 / kbit as f64);
+                let percent = link.kbit_per_s.map(|_| bytes.busy.as_secs_f64() * 1e5 / ms);
                 busiest = busiest.into_iter().chain(percent).reduce(f64::max);
                 let kb_per_s = kb_per_s.map(|rate| significant(rate, 5));
                 traffic.links.push(LinkLoad { from, to, delay_ms: link.delay_ms, kb_per_s });
@@ -68,6 +65,6 @@ impl IndexedHistory {
             Metric::InitialSubscriptionsKb.with(initial as f64 / 1_000.0),
             Metric::BusiestLinkPercent.with(busiest),
         ];
-        (values.into_iter().flatten().filter(|_| sites.len() > 1).collect(), traffic)
+        (values.into_iter().flatten().filter(|_| map.names.len() > 1).collect(), traffic)
     }
 }

@@ -192,19 +192,19 @@ impl<'a> TrafficModel<'a> {
             self.traffic.seconds
         );
         text += &fill_in("nodes = 3".to_owned(), "the number of nodes or sites");
-        text += &fill_in("apart_ms = 0".to_owned(), "the one-way latency between sites");
-        text += &fill_in("# fault = \"crash\"".to_owned(), "a fault to simulate");
-        text += &format!("seconds = {}\n", self.seconds);
+        text += &fill_in("# delay = \"10ms\"".to_owned(), "the one-way latency between sites");
+        text += &fill_in("# fault = \"power-loss\"".to_owned(), "a fault to simulate");
+        text += &format!("duration = \"{}s\"\n", self.seconds);
         let session = |session: &str| {
             fill_in(format!("session = \"{session}\""), "durable or clean")
-                + &fill_in(format!("keep_alive_s = {KEEP_ALIVE_S}"), "the clients' keep-alive")
+                + &fill_in(format!("keep_alive = \"{KEEP_ALIVE_S}s\""), "the clients' keep-alive")
         };
         for group in &self.publishers {
             let PublisherGroup { name, count, every_s, bytes, qos, retain, .. } = group;
             text += &format!("\n{}[[clients]]\nname = \"{name}\"\n", comments(&group.notes));
             text += &fill_in(format!("count = {count}"), "assumes one client for each topic");
             let template = toml::Value::from(group.template.as_str());
-            text += &format!("publish = {template}\nevery_s = {every_s}\nbytes = {bytes}\n");
+            text += &format!("publish = {template}\nevery = \"{every_s}s\"\npayload = {bytes}\n");
             text += &match self.traffic.qos_shortfall > 0 && qos + self.traffic.qos_shortfall >= 2 {
                 true => fill_in(format!("qos = {qos}"), "may be higher"),
                 false => format!("qos = {qos}\n"),

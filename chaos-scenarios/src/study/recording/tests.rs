@@ -4,7 +4,9 @@ use super::filters;
 use super::model::TrafficModel;
 use super::rate::PublishPattern;
 use super::traffic::{RecordedTraffic, STREAMS_MAX};
-use crate::study::deployment::{self, ClientGroup, Deployment};
+use crate::study::deployment::{ClientGroup, Deployment};
+use crate::study::experiment::Metric;
+use crate::study::sweep::tests::measured;
 use xxhash_rust::xxh64::xxh64;
 
 /// Messages as time, topic, QoS and size.
@@ -226,13 +228,10 @@ fn hostile_topics_stay_text() {
 #[test]
 fn the_simulation_publishes_at_the_recorded_rate() {
     let traffic = TestWorkload::default().devices(20, "lab/*", 8, &|_, _| 25.0).record(MINUTE);
-    let model = parse(&traffic);
-    let expected = model.seconds as f64 * 20.0 / 25.0;
-    let rows = deployment::simulate_once(&[model], &["centralized"]);
-    let figures = &rows[0].figures;
-    assert!((figures.published as f64 / expected - 1.0).abs() < 0.1, "expected {expected}: {figures:?}");
-    // A device may publish before the subscriber has connected.
-    assert!(figures.lost == 0 && figures.published - figures.delivered <= 1, "{figures:?}");
+    let simulate =
+        |metric| measured(&TrafficModel::of(&traffic).to_toml(), &["architecture=centralized"], metric)[0];
+    let rate = simulate(Metric::DeliveredPerS);
+    assert!((rate / (20.0 / 25.0) - 1.0).abs() < 0.1, "{rate}");
 }
 
 #[test]

@@ -53,6 +53,6 @@ impl Axis {
 }
 
 /// A value as tables and plots show it.
-pub(super) fn label(value: &Value) -> String {
+pub(crate) fn label(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

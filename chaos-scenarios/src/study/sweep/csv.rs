@@ -1,6 +1,5 @@
 //! Writes a sweep as CSV, with a row for each run, or for each run and link.
 
-use super::metrics;
 use super::results::{SweepResults, SweepRun, distinct, millis};
 use crate::study::experiment::Metric;
 use std::collections::BTreeSet;
@@ -10,7 +9,7 @@ impl SweepResults {
     pub(crate) fn csv(&self) -> Result<String, String> {
         let measured: BTreeSet<Metric> =
             self.runs.iter().flat_map(|run| run.metrics.keys().copied()).collect();
-        let header = measured.iter().copied().map(metrics::name).chain(["error".to_owned()]);
+        let header = measured.iter().copied().map(Metric::name).chain(["error".to_owned()]);
         let rows = self.runs.iter().map(|run| {
             let cells =
                 measured.iter().map(|metric| run.metrics.get(metric).map(f64::to_string).unwrap_or_default());

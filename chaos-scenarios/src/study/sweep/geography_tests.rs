@@ -1,8 +1,9 @@
 //! Sweeps of site files with a geography.
 
-use super::tests::{measured, plan};
+use super::tests::{measured, plan, simulate};
 use super::{RunSource, SweepRun};
-use crate::study::experiment::{Metric, RunSample, calibrated_costs};
+use crate::study::experiment::plot::AxisScale;
+use crate::study::experiment::{Breakdown, Experiment, Metric, RunMetrics, SiteTraffic, calibrated_costs};
 use std::collections::BTreeMap;
 
 /// The site `far` is 40 ms from the others, which are 2 ms apart.
@@ -42,6 +43,110 @@ fn a_narrow_or_lossy_link_slows_the_messages() {
 }
 
 #[test]
+fn a_narrow_link_slows_nodes_bridges_and_remote_clients_alike() {
+    let axes = ["hub=b", "architecture=routes,bridged,centralized", "links.0.kbit_per_s=32"];
+    for point in plan(&file(), &[&FROM_A_TO_B[..], &axes].concat()).expect("valid").points {
+        let RunMetrics { sample, traffic, .. } = simulate(&point, 1);
+        let carried = traffic.links.iter().find(|link| (link.from, link.to) == (1, 2)).expect("a leads to b");
+        assert!((2.0..4.4).contains(&carried.kb_per_s.iter().sum::<f64>()), "{}: {carried:?}", point.name);
+        assert!(sample[&Metric::P99Ms] > 1_000.0 && sample[&Metric::BusiestLinkPercent] > 95.0, "{sample:?}");
+    }
+}
+
+#[test]
+fn a_bridge_stays_on_the_link_to_its_hub_and_its_backlog_outlasts_a_lost_node() {
+    let axes = [
+        "architecture=bridged",
+        "clusters=a:2+b/far:3",
+        "links=[{ between = ['a', 'b'], delay = '2ms' }, { between = ['a', 'far'], kbit_per_s = 8 }]",
+        "clients.sensor.site=far",
+        "clients.reader.site=a",
+        "clients.*.keep_alive=10s",
+        "fault=permanent-failure",
+        "fault_site=b",
+    ];
+    let point = plan(&file(), &axes).expect("valid").points.remove(0);
+    for sample in (0..2).map(|seed| simulate(&point, seed).sample) {
+        assert!(
+            sample[&Metric::LongestDelayMs] > 60_000.0 && sample[&Metric::LostPercent] == 0.0,
+            "{sample:?}"
+        );
+    }
+}
+
+#[test]
+fn an_outage_repeats_on_its_schedule() {
+    let axes = [
+        "hub=b",
+        "duration=20s",
+        "links.0.outage={ for = '2s', every = '10s' }",
+        "architecture=centralized,routes,bridged",
+    ];
+    for point in plan(&file(), &[&FROM_A_TO_B[..], &axes].concat()).expect("valid").points {
+        let metrics = point.measure(0, &[Breakdown::Second], Experiment::run).expect("the run ends");
+        let idle =
+            metrics.parts[&Breakdown::Second].iter().filter(|(_, it)| it[&Metric::MissingReadings] > 30.0);
+        let idle = Vec::from_iter(idle.map(|(second, _)| second.as_str()));
+        let is_idle = |second| idle.contains(&second);
+        assert!(
+            ["5", "6", "15", "16"].map(is_idle) == [true; 4] && !["3", "10", "13"].into_iter().any(is_idle),
+            "{idle:?}"
+        );
+        assert_eq!(metrics.sample[&Metric::UndeliveredPercent], 0.0, "{}", point.name);
+    }
+}
+
+#[test]
+fn clusters_can_span_sites_and_be_bridged_in_any_mix() {
+    let axes = ["architecture=bridged", "clusters=a:2+b/far,far/a/b:3,a/far"];
+    assert_eq!(from_a_to_b(&axes, Metric::Machines), [4.0, 5.0, 2.0]);
+    assert_eq!(from_a_to_b(&axes, Metric::UndeliveredPercent), [0.0; 3]);
+    // Only the second design sends the readings through `far`.
+    let medians = from_a_to_b(&axes, Metric::P50Ms);
+    assert!(medians[0].max(medians[2]) < 25.0 && medians[1] > 80.0, "{medians:?}");
+    assert_eq!(from_a_to_b(&[axes[0], "sites.far.nodes=1"], Metric::Machines), [7.0]);
+}
+
+#[test]
+fn a_bridge_carries_only_the_topics_that_are_wanted_beyond_it() {
+    let axes = [&FROM_A_TO_B[..], &["architecture=bridged", "clusters=a+b/far"]].concat();
+    let traffic = simulate(&plan(&file(), &axes).expect("valid").points[0], 1).traffic;
+    assert!(traffic.links.iter().all(|link| link.to != 0 || link.kb_per_s[0] == 0.0), "{traffic:?}");
+}
+
+#[test]
+fn results_can_be_divided_and_plotted_with_their_doubts() {
+    let text =
+        format!("{}[[clients]]\nname = 'remote'\nsite = 'far'\npublish = 'lab/0'\nevery = '100ms'\n", file());
+    let plan = plan(&text, &[&FROM_A_TO_B[..], &["links.0.kbit_per_s=10000,24"]].concat()).expect("valid");
+    let (mut results, all) =
+        (plan.empty_results(""), [Breakdown::Group, Breakdown::Site, Breakdown::Percentile]);
+    for (index, point) in plan.points.iter().enumerate() {
+        results
+            .runs
+            .push(SweepRun::new((index, 0, RunSource::Simulated), point.measure(0, &all, Experiment::run)));
+    }
+    let medians = |by| {
+        Vec::from_iter(
+            results.split(by).expect("it was kept").runs.iter().map(|it| it.metrics[&Metric::P50Ms]),
+        )
+    };
+    let (groups, sites) = (medians(Breakdown::Group), medians(Breakdown::Site));
+    assert!(groups[0] < 12.0 && groups[2] > 40.0, "{groups:?}");
+    assert_eq!([sites[0], sites[1], sites[2]], [groups[2], groups[0], groups[5]], "no client at b publishes");
+    assert!(results.split(Breakdown::Second).expect_err("it was not kept").contains("--by second"));
+    let svg = results.plot(&[Metric::P99Ms], AxisScale::Linear).expect("it was measured");
+    assert!(
+        ["0: bandwidth, kbit/s", "p99 latency, ms", "saturated"].iter().all(|it| svg.contains(it)),
+        "{svg}"
+    );
+    assert_eq!(svg.matches("width=\"16.0\"").count(), 1, "only the narrow link is marked");
+    let distribution =
+        results.split(Breakdown::Percentile).and_then(|it| it.plot(&[Metric::LatencyMs], AxisScale::Linear));
+    assert!(distribution.expect("it was kept").contains("stroke-dasharray=\"6 3\""));
+}
+
+#[test]
 fn locality_sets_the_share_of_local_deliveries() {
     let local = measured(&file(), &["locality=0,50,100"], Metric::LocalPercent);
     assert!(local[0] == 0.0 && (45.0..55.0).contains(&local[1]) && local[2] == 100.0, "{local:?}");
@@ -53,7 +158,7 @@ fn every_architecture_has_its_traffic_on_the_links_that_it_uses() {
     let axes =
         [&FROM_A_TO_B[..], &["hub=far", "architecture=routes,centralized,bridged,single-log"]].concat();
     for (index, point) in plan(&file(), &axes).expect("valid").points.iter().enumerate() {
-        let (sample, traffic) = point.simulate(1).expect("the run ends");
+        let RunMetrics { sample, traffic, .. } = simulate(point, 1);
         let ends =
             |from: usize, to: usize| format!("{}>{}", traffic.sites[from].name, traffic.sites[to].name);
         let data: BTreeMap<_, _> =
@@ -77,8 +182,7 @@ fn a_moving_client_takes_its_session_along() {
     // With `flooding`, each node that the client has visited keeps a session with another copy.
     let duplicated = measured(&file(), &axes, Metric::DuplicatedPercent);
     assert!(duplicated[0] < 5.0 && duplicated[1] > 5.0, "{duplicated:?}");
-    let sample =
-        |axes: &[&str]| plan(&file(), axes).expect("valid").points[0].simulate(1).expect("the run ends").0;
+    let sample = |axes: &[&str]| simulate(&plan(&file(), axes).expect("valid").points[0], 1).sample;
     let moving = sample(&["clients.reader.move_every_s=2", "clients.sensor.site=a"]);
     assert!(
         moving[&Metric::LinkSubscriptionsKbPerS] > 0.1
@@ -134,26 +238,26 @@ fn a_saturated_node_delivers_no_more_under_more_load() {
     let text = format!("nodes = 1\nseconds = 4\n{PAIRS}[vary]\nclients.sensor.every_s = [0.02, 0.005]");
     let mut plan = super::SweepPlan::default();
     plan.add("lab.toml".as_ref(), &text, &[], calibrated_costs().scaled(500.0)).expect("valid");
-    let samples: Vec<RunSample> =
-        plan.points.iter().map(|point| point.simulate(0).expect("the run ends").0).collect();
-    assert!(samples.iter().all(|sample| sample[&Metric::DeliveredPerS] < 300.0), "{samples:?}");
     let mut results = plan.empty_results("");
-    results.runs.push(SweepRun::new((0, 0, RunSource::Simulated), Ok(samples[0].clone())));
+    for (index, point) in plan.points.iter().enumerate() {
+        results.runs.push(SweepRun::new((index, 0, RunSource::Simulated), Ok(simulate(point, 0))));
+        assert!(results.runs[index].metrics[&Metric::DeliveredPerS] < 300.0, "{:?}", results.runs);
+    }
     assert!(results.legend(&[]).contains("a node was saturated"));
 }
 
 #[test]
 fn the_map_and_the_list_of_links_show_each_site() {
     let plan = plan(&file().replace("far", "R&D"), &["architecture=tree"]).expect("valid");
-    let (mut results, (sample, traffic)) =
-        (plan.empty_results(""), plan.points[0].simulate(0).expect("the run ends"));
-    results.runs.push(SweepRun::new((0, 0, RunSource::Simulated), Ok(sample)));
+    let (mut results, metrics) = (plan.empty_results(""), simulate(&plan.points[0], 0));
+    let without = RunMetrics { traffic: SiteTraffic::default(), ..simulate(&plan.points[0], 0) };
+    results.runs.push(SweepRun::new((0, 0, RunSource::Simulated), Ok(without)));
     assert!(results.map().expect_err("no run has traffic").contains("--map"));
-    results.runs[0] = results.runs[0].clone().with_traffic(Some(traffic));
+    results.runs[0] = SweepRun::new((0, 0, RunSource::Simulated), Ok(metrics));
     let map = results.map().expect("a run has traffic");
     assert!(map.contains(">R&amp;D #") && !map.contains("NaN"), "{map}");
     assert_eq!(results.links_csv().expect("a run has traffic").lines().count(), 7);
-    assert!(results.table(&[]).text().contains("local_percent"));
+    assert!(results.text(&[]).contains("local_percent"));
 }
 
 #[test]
@@ -162,11 +266,18 @@ fn a_geography_that_cannot_be_meant_is_refused() {
         ("nodes=3", "remove `nodes`"),
         ("hub=c", "use one of: far, a, b"),
         ("links.0.between=['a', 'a']", "two sites"),
-        ("links.0.delay=2", "expected a string"),
+        ("links.0.delay=2", "with a unit"),
         ("links=missing.csv", "cannot read missing.csv"),
         ("locality=101", "from 0 to 100"),
         ("clients.sensor.locality=50", "only subscribes"),
-        ("clients.reader.move_every_s=0", "move_every_s"),
+        ("clients.reader.move_every=0s", "move_every"),
+        ("clusters=a+c", "no site \"c\""),
+        ("clusters=a/a", "listed twice"),
+        ("clusters=a:0", "no number of nodes"),
+        ("links.0.loss=101", "from 0 to 100"),
+        ("links.0.outage.for=1s", "needs `at` or `every`"),
+        ("links.0.outage={ for = '2s', every = '2s' }", "longer than"),
+        ("links.0.outage={ for = '30s', every = '5min' }", "begins after the run"),
         ("clients.reader.topics=0", "`topics` must be"),
         ("parameters.width=3", "no architecture of this program"),
     ] {

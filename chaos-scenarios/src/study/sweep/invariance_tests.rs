@@ -1,6 +1,6 @@
 //! Changes to a site file that must not move a result: other names, another order of tables, and a longer run.
 
-use super::tests::plan;
+use super::tests::{plan, simulate};
 use crate::study::experiment::{Metric, MetricEstimates, estimates};
 use sans_io_sim::Rng;
 
@@ -65,7 +65,7 @@ impl SiteFile {
             (&self.settings, self.seconds, links.join(", "), groups.join(", "));
         let text = format!("{settings}seconds = {seconds}\nlinks = [{links}]\nclients = [{groups}]");
         let point = plan(&text, &[]).expect(&text).points.remove(0);
-        estimates(&Vec::from_iter((0..SEEDS).map(|seed| point.simulate(seed).expect(&text).0)))
+        estimates(&Vec::from_iter((0..SEEDS).map(|seed| simulate(&point, seed).sample)))
     }
 }
 

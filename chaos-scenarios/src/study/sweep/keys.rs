@@ -3,9 +3,19 @@
 use super::axis::label;
 use toml::{Table, Value};
 
+/// The keys of a site file that have a second name.
+const SYNONYMS: [[&str; 2]; 5] = [
+    ["duration", "seconds"],
+    ["every", "every_s"],
+    ["keep_alive", "keep_alive_s"],
+    ["move_every", "move_every_s"],
+    ["payload", "bytes"],
+];
+
 /// Sets `key`. In an array of tables, a part of the key is a `name`, a `kind`, an index from 0, or `*`.
 pub(super) fn set(table: &mut Table, key: &str, value: &Value) -> Result<(), String> {
     let Some((first, rest)) = key.split_once('.') else {
+        table.retain(|other, _| !SYNONYMS.iter().any(|names| names.contains(&key) && names.contains(&other)));
         table.insert(key.to_owned(), value.clone());
         return Ok(());
     };
@@ -17,6 +27,10 @@ pub(super) fn set(table: &mut Table, key: &str, value: &Value) -> Result<(), Str
     let Some((selector, rest)) = rest.split_once('.') else {
         return Err(format!("select a [[{first}]] table, as in {first}.NAME.{rest} or {first}.*.{rest}"));
     };
+    // A name in the list of sites is short for a table.
+    for element in elements.iter_mut().filter(|element| first == "sites" && element.is_str()) {
+        *element = Table::from_iter([("name".to_owned(), element.clone())]).into();
+    }
     let mut is_found = false;
     for (index, element) in elements.iter_mut().filter_map(Value::as_table_mut).enumerate() {
         let has = |key: &str| element.get(key).and_then(Value::as_str) == Some(selector);

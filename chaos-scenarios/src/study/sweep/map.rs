@@ -2,7 +2,7 @@
 
 use super::results::{RunSource, SweepResults, SweepRun};
 use crate::study::experiment::SiteTraffic;
-use crate::study::experiment::page::short;
+use crate::study::experiment::format::short;
 use quorate_common::svg::{Svg, rounded};
 use std::collections::{BTreeMap, BTreeSet};
 use std::f64::consts::TAU;

@@ -13,18 +13,21 @@ mod invariance_tests;
 mod keys;
 mod map;
 mod metrics;
+mod page;
 mod plan;
 mod plot;
 mod point;
 mod results;
 mod scenario;
 mod settings;
+#[cfg(test)]
+mod site_tests;
 mod table;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
-pub(crate) use axis::Axis;
+pub(crate) use axis::{Axis, label};
 pub(crate) use metrics::metric_named;
 pub(crate) use plan::SweepPlan;
 pub(crate) use point::SweepPoint;
-pub(crate) use results::{RunSource, SweepResults, SweepRun};
+pub(crate) use results::{DesignRow, RunSource, SweepResults, SweepRun, Verdict};

@@ -1,24 +1,52 @@
 //! Expands files and axes into points, all of which are validated before the first run.
 
-use super::axis::Axis;
+use super::axis::{Axis, label};
+use super::keys;
+use super::metrics::{DESIGN_METRICS, metric_named};
 use super::point::{SweepPoint, is_site};
-use super::results::SweepResults;
+use super::results::{Section, SweepResults};
 use super::settings::has_key;
 use crate::input_file;
 use crate::study::experiment::{ComparedArchitecture, CpuCosts};
 use quorate_common::toml_depth;
+use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use toml::{Table, Value};
 
 /// The most combinations of one file.
 const POINTS_MAX: usize = 10_000;
+const COMPARISON: &str = include_str!("../../../comparison.toml");
 
 /// The points of a sweep. The last axis changes fastest.
 #[derive(Default)]
 pub(crate) struct SweepPlan {
     axes: Vec<String>,
     pub(crate) points: Vec<SweepPoint>,
+    sections: Vec<Section>,
+    /// With [`SweepPlan::of_deployments`], the file of each section as it describes itself.
+    pub(crate) deployments: Vec<SweepPoint>,
+}
+
+/// The format of [`COMPARISON`].
+#[derive(Deserialize)]
+struct Comparison {
+    site: Table,
+    question: Vec<Question>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Question {
+    title: String,
+    metrics: Vec<String>,
+    /// Dotted keys that change the site.
+    set: Table,
+    vary: Vec<String>,
+    #[serde(default)]
+    is_slow: bool,
 }
 
 impl SweepPlan {
@@ -46,6 +74,70 @@ impl SweepPlan {
         Ok(plan)
     }
 
+    /// Turns each combination of the keys other than the architecture into a section, which compares all
+    /// architectures unless they are varied already.
+    pub(crate) fn of_deployments(self) -> Result<Self, String> {
+        let is_architecture = |(key, _): &(String, Value)| key == "architecture";
+        let others = |point: &SweepPoint| {
+            Vec::from_iter(point.values.iter().filter(|it| !is_architecture(it)).cloned())
+        };
+        let (mut plan, mut rest) = (SweepPlan { axes: self.axes, ..SweepPlan::default() }, self.points);
+        while let Some(first) = rest.first().cloned() {
+            let site = first
+                .site()
+                .ok_or(format!("{}: a verdict needs a site file, with [[clients]]", first.name))?;
+            let mut points = Vec::from_iter(
+                rest.extract_if(.., |it| it.path == first.path && others(it) == others(&first)),
+            );
+            if !first.values.iter().any(is_architecture) {
+                let with =
+                    |it: ComparedArchitecture| first.with(&[("architecture".to_owned(), it.name().into())]);
+                let (all, bridged) = (ComparedArchitecture::all(), ComparedArchitecture::BRIDGED);
+                points = all.filter(|it| *it != bridged).map(with).collect::<Result<_, _>>()?;
+                // `bridged` is left out if the nodes of the file cannot form two clusters.
+                points.extend(site.has_separate_sites().then(|| with(bridged).ok()).flatten());
+            }
+            let stem = first.parameter("file").unwrap_or_default();
+            let mut title =
+                vec![Some(&*site.deployment.name).filter(|it| !it.is_empty()).unwrap_or(stem).to_owned()];
+            title.push(format!("{} clients", site.deployment.size()));
+            title.extend(
+                others(&first)
+                    .iter()
+                    .filter(|it| it.0 != "clients")
+                    .map(|(key, it)| format!("{key}={}", label(it))),
+            );
+            let points = plan.append(points);
+            plan.sections.push(Section {
+                title: title.join(", "),
+                axes: vec!["architecture".to_owned()],
+                metrics: DESIGN_METRICS.to_vec(),
+                points,
+                verdict: None,
+            });
+            plan.deployments.push(first);
+        }
+        Ok(plan)
+    }
+
+    /// The built-in questions of `chaos compare` without a file.
+    pub(crate) fn of_comparison(is_quick: bool, costs: CpuCosts) -> Result<Self, String> {
+        let Comparison { site, question } = toml::from_str(COMPARISON).expect("the built-in file is valid");
+        let mut plan = SweepPlan::default();
+        for Question { title, metrics, set, vary, .. } in
+            question.into_iter().filter(|it| !(is_quick && it.is_slow))
+        {
+            let (mut file, mut own) = (site.clone(), SweepPlan::default());
+            set.iter().try_for_each(|(key, value)| keys::set(&mut file, key, value))?;
+            let axes = vary.iter().map(|text| Axis::parse(text)).collect::<Result<Vec<_>, _>>()?;
+            own.add(Path::new("comparison"), &file.to_string(), &axes, costs)?;
+            let metrics = metrics.iter().map(|name| metric_named(name)).collect::<Result<_, _>>()?;
+            let points = plan.append(own.points);
+            plan.sections.push(Section { title, axes: own.axes, metrics, points, verdict: None });
+        }
+        Ok(plan)
+    }
+
     pub(super) fn add(
         &mut self,
         path: &Path,
@@ -64,25 +156,33 @@ impl SweepPlan {
         if count > POINTS_MAX {
             return Err(in_file(format!("there are more than {POINTS_MAX} combinations; vary fewer values")));
         }
+        let file = Arc::new(file);
         for index in 0..count {
             let (mut values, mut stride) = (Vec::new(), count);
             for axis in &axes {
                 stride /= axis.values.len();
-                values.push((axis.key.as_str(), &axis.values[index / stride % axis.values.len()]));
+                values.push((axis.key.clone(), axis.values[index / stride % axis.values.len()].clone()));
             }
-            self.points.push(SweepPoint::new(path, file.clone(), &values, costs)?);
-        }
-        for Axis { key, .. } in axes {
-            if !self.axes.contains(&key) {
-                self.axes.push(key);
-            }
+            self.append(vec![SweepPoint::new(path, file.clone(), values, costs)?]);
         }
         Ok(())
     }
 
+    /// Returns the indices of the points.
+    fn append(&mut self, points: Vec<SweepPoint>) -> Range<usize> {
+        for (key, _) in points.iter().flat_map(|point| &point.values) {
+            if !self.axes.contains(key) {
+                self.axes.push(key.clone());
+            }
+        }
+        let first = self.points.len();
+        self.points.extend(points);
+        first..self.points.len()
+    }
+
     /// The files that the given ones refer to.
     pub(crate) fn included_files(&self) -> BTreeSet<&Path> {
-        self.points.iter().filter_map(SweepPoint::link_file).collect()
+        self.points.iter().filter_map(|point| point.site()?.topology.link_file.as_deref()).collect()
     }
 
     pub(crate) fn warnings(&self) -> BTreeSet<&String> {
@@ -92,7 +192,13 @@ impl SweepPlan {
     /// Results without runs.
     pub(crate) fn empty_results(&self, commit: &str) -> SweepResults {
         let points = self.points.iter().map(|point| point.parameters.clone()).collect();
-        SweepResults { commit: commit.to_owned(), axes: self.axes.clone(), points, runs: Vec::new() }
+        SweepResults {
+            commit: commit.to_owned(),
+            axes: self.axes.clone(),
+            points,
+            runs: Vec::new(),
+            sections: self.sections.clone(),
+        }
     }
 }
 
@@ -118,12 +224,12 @@ fn all_axes(file: &mut Table, given: &[Axis]) -> Result<Vec<Axis>, String> {
     if let Some(table) = file.remove("vary") {
         axes.extend(Axis::of_table("", table)?.into_iter().filter(|axis| !keys.contains(&axis.key)));
     }
-    for axis in
-        axes.iter_mut().filter(|axis| axis.key == "architecture" && axis.values == [Value::from("all")])
-    {
-        let variants =
-            ComparedArchitecture::all().filter(|variant| *variant != ComparedArchitecture::BRIDGED);
-        axis.values = variants.map(|variant| variant.name().into()).collect();
+    for axis in axes.iter_mut().filter(|axis| axis.key == "architecture") {
+        if let Some(index) = axis.values.iter().position(|value| value.as_str() == Some("all")) {
+            let variants =
+                ComparedArchitecture::all().filter(|variant| *variant != ComparedArchitecture::BRIDGED);
+            axis.values.splice(index..=index, variants.map(|variant| variant.name().into()));
+        }
     }
     Ok(axes)
 }

@@ -9,33 +9,49 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use toml::{Table, Value};
 
-/// `unplaced` has the indices of the clients of each `[[client]]` table without `nodes`.
+/// A `[[client]]` table.
+#[derive(Clone)]
+pub(super) struct ClientTable {
+    name: String,
+    indices: Range<usize>,
+    has_nodes: bool,
+}
+
 pub(super) fn build(
     mut scenario: Scenario,
-    unplaced: &[Range<usize>],
-    delay_ms: u64,
+    tables: &[ClientTable],
+    (delay_ms, loss_percent): (u64, f64),
     costs: CpuCosts,
 ) -> Experiment {
-    unplaced.iter().for_each(|clients| spread_clients(&mut scenario, clients.clone()));
+    tables.iter().filter(|it| !it.has_nodes).for_each(|it| spread_clients(&mut scenario, it.indices.clone()));
     add_warm_up(&mut scenario);
     costs.configure(&mut scenario.topology);
     let latency_us = &mut scenario.topology.peers.latency_us;
     latency_us.min += delay_ms * 1_000;
     latency_us.max += delay_ms * 1_000;
     let mut experiment = Experiment::of_scenario(scenario, delay_ms, costs);
+    for sites in experiment.map.links.keys().filter(|_| loss_percent > 0.0) {
+        experiment.environment.wan.links.entry(*sites).or_default().loss_percent = loss_percent;
+    }
+    experiment.groups = tables.iter().map(|table| (table.name.clone(), table.indices.clone())).collect();
     experiment.vary_placement();
     experiment
 }
 
-/// The indices of the clients of each `[[client]]` table of a valid `file` that has no `nodes`.
-pub(super) fn unplaced_clients(file: &Table) -> Vec<Range<usize>> {
-    let (mut unplaced, mut first) = (Vec::new(), 0);
+/// The `[[client]]` tables of a valid `file`.
+pub(super) fn client_tables(file: &Table) -> Vec<ClientTable> {
+    let (mut tables, mut first) = (Vec::new(), 0);
     for table in file.get("client").and_then(Value::as_array).into_iter().flatten() {
         let count = table.get("count").and_then(Value::as_integer).map_or(1, |count| count as usize);
-        unplaced.extend(table.get("nodes").is_none().then_some(first..first + count));
+        let name = table.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
+        tables.push(ClientTable {
+            name,
+            indices: first..first + count,
+            has_nodes: table.get("nodes").is_some(),
+        });
         first += count;
     }
-    unplaced
+    tables
 }
 
 /// Draws the node at which each of `clients` starts. Clients that share a session stay together.

@@ -4,10 +4,9 @@ use super::axis::label;
 use crate::study::experiment::{ComparedArchitecture, Experiment};
 use broker_core::SHARDS_MAX;
 use broker_core::extension::{self, Extension};
-use broker_core::ids::NodeId;
 use broker_core::internal::raft::TICK;
 use quorate_common::duration::{MILLISECOND, parse_exact};
-use sim::scenario::{Architecture, FaultKind};
+use sim::scenario::Architecture;
 use std::ops::RangeInclusive;
 use toml::{Table, Value};
 
@@ -25,7 +24,7 @@ pub(super) struct Settings {
     pub(super) replicas: Option<u8>,
     pub(super) shards: Option<u16>,
     pub(super) delay_ms: Option<u64>,
-    pub(super) loss_percent: u8,
+    pub(super) loss_percent: f64,
     pub(super) election_timeout_ms: Option<u64>,
     /// The value of each parameter of the architecture's router.
     pub(super) parameters: Vec<(&'static str, i64)>,
@@ -40,7 +39,12 @@ impl Settings {
             None => !file.contains_key("sites") && !file.contains_key("links"),
         };
         let name = file.remove("architecture").as_ref().map(label);
-        let name = name.as_deref().unwrap_or(if is_single { "centralized" } else { "ownership" });
+        let name = name.as_deref().unwrap_or(match file.get("clusters").map(label) {
+            Some(clusters) if clusters.contains('/') => "bridged",
+            Some(clusters) if !clusters.contains(['+', ':']) => "centralized",
+            None if is_single => "centralized",
+            _ => "ownership",
+        });
         let variant = ComparedArchitecture::named(name).map_err(|error| {
             format!(
                 "{error}; use one of: {}",
@@ -57,39 +61,20 @@ impl Settings {
             shards: take_number(file, "shards", &(1..=SHARDS_MAX.into()))?
                 .filter(|_| has_key(variant, "shards")),
             delay_ms: take_millis(file, "delay", &(0..=10_000))?,
-            loss_percent: take_number(file, "loss", &(0..=100))?.unwrap_or(0),
+            loss_percent: take_loss(file)?,
             election_timeout_ms: election_timeout_ms.filter(|_| has_key(variant, "election_timeout")),
             parameters: take_parameters(file, variant)?,
         })
     }
 
-    pub(super) fn set_shape(&self, architecture: &mut Architecture) {
-        if let Architecture::Ownership { shards, replicas } = architecture {
-            (*shards, *replicas) = (self.shards.unwrap_or(*shards), self.replicas.unwrap_or(*replicas));
-        }
-    }
-
-    /// Applies all but the architecture and the delay, on which the layout of `experiment` is based.
+    /// Applies all but the architecture, the delay and the loss, on which the layout of `experiment` is based.
     pub(super) fn apply(&self, experiment: &mut Experiment) {
         experiment.environment.election_ticks = self.election_timeout_ms.map(|ms| (ms / TICK_MS) as usize);
         self.parameters
             .iter()
             .for_each(|(name, value)| experiment.environment.routing.set_parameter(name, *value));
-        let (scenario, start_ms, percent) =
-            (&mut experiment.scenario, experiment.start_ms, self.loss_percent);
-        self.set_shape(&mut scenario.architecture);
-        if percent == 0 || !scenario.nodes_have_links() {
-            return;
-        }
-        let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-        for &from in &nodes {
-            for &to in nodes.iter().filter(|to| **to != from) {
-                scenario.fault(
-                    start_ms,
-                    scenario.phases.safety_ms,
-                    FaultKind::PacketLoss { from, to, percent },
-                );
-            }
+        if let Architecture::Ownership { shards, replicas } = &mut experiment.scenario.architecture {
+            (*shards, *replicas) = (self.shards.unwrap_or(*shards), self.replicas.unwrap_or(*replicas));
         }
     }
 }
@@ -101,7 +86,6 @@ pub(super) fn has_key(variant: ComparedArchitecture, key: &str) -> bool {
         "replicas" | "election_timeout" => matches!(kind, Architecture::Ownership { .. }),
         // `single-log` has one shard by definition.
         "shards" => matches!(kind, Architecture::Ownership { shards: 2.., .. }),
-        "loss" => kind != Architecture::Centralized,
         _ => key
             .strip_prefix("parameters.")
             .is_none_or(|key| parameters(variant).iter().any(|(name, _)| *name == key)),
@@ -145,6 +129,13 @@ fn take_number<T: TryFrom<i64>>(
     let number = value.as_integer().filter(|number| range.contains(number));
     let error = || format!("`{key}` must be a whole number from {} to {}", range.start(), range.end());
     number.and_then(|number| T::try_from(number).ok()).map(Some).ok_or_else(error)
+}
+
+fn take_loss(file: &mut Table) -> Result<f64, String> {
+    let percent = file.remove("loss").map_or(Some(0.0), |value| value.try_into().ok());
+    percent
+        .filter(|it| (0.0..=100.0).contains(it))
+        .ok_or_else(|| "`loss` must be from 0 to 100 percent".to_owned())
 }
 
 fn take_millis(file: &mut Table, key: &str, range: &RangeInclusive<u64>) -> Result<Option<u64>, String> {

@@ -1,6 +1,6 @@
-use super::{Axis, RunSource, SweepPlan, SweepRun};
+use super::{Axis, RunSource, SweepPlan, SweepPoint, SweepRun};
 use crate::study::experiment::plot::AxisScale;
-use crate::study::experiment::{Metric, RunSample, calibrated_costs};
+use crate::study::experiment::{Experiment, Metric, RunMetrics, RunSample, calibrated_costs};
 use sim::scenario::Architecture;
 
 const SITE: &str = "nodes = 3\nseconds = 6\n\
@@ -12,16 +12,24 @@ const SCENARIO: &str = "nodes = 3\nduration = '8s'\n\
                         nodes = 3\nwill.topic = 'lab/will'\n";
 const POWER_LOSS: &str = "[[fault]]\nkind = 'power-loss'\nnode = 1\nat = '1s'\nfor = '6s'\n";
 
-pub(super) fn plan(text: &str, axes: &[&str]) -> Result<SweepPlan, String> {
+pub(crate) fn plan(text: &str, axes: &[&str]) -> Result<SweepPlan, String> {
     let axes = axes.iter().copied().map(Axis::parse).collect::<Result<Vec<_>, _>>()?;
     let mut plan = SweepPlan::default();
     plan.add("lab.toml".as_ref(), text, &axes, calibrated_costs())?;
     Ok(plan)
 }
 
-pub(super) fn measured(text: &str, axes: &[&str], metric: Metric) -> Vec<f64> {
+pub(super) fn simulate(point: &SweepPoint, seed: u64) -> RunMetrics {
+    point.measure(seed, &[], Experiment::run).expect("the run ends")
+}
+
+fn only(sample: RunSample) -> RunMetrics {
+    RunMetrics { sample, ..RunMetrics::default() }
+}
+
+pub(crate) fn measured(text: &str, axes: &[&str], metric: Metric) -> Vec<f64> {
     let points = plan(text, axes).expect("the sweep is valid").points;
-    points.iter().map(|point| point.simulate(1).expect("the run ends").0[&metric]).collect()
+    points.iter().map(|point| simulate(point, 1).sample[&metric]).collect()
 }
 
 #[test]
@@ -60,7 +68,7 @@ fn only_subscribed_topics_can_be_lost() {
     assert!(lost[0] == 0.0 && lost[1] > 20.0, "{lost:?}");
     let changing = plan(SCENARIO, &["client.logger.weights.unsubscribe=1"]).expect("valid");
     assert!(changing.warnings().iter().any(|warning| warning.contains("loss is not measured")));
-    assert!(!changing.points[0].simulate(0).expect("the run ends").0.contains_key(&Metric::LostPercent));
+    assert!(!simulate(&changing.points[0], 0).sample.contains_key(&Metric::LostPercent));
 }
 
 #[test]
@@ -68,9 +76,7 @@ fn misleading_figures_come_with_a_warning() {
     let run = |text: &str, axis: &str| {
         let plan = plan(text, &[axis]).expect("valid");
         let mut results = plan.empty_results("");
-        results
-            .runs
-            .push(SweepRun::new((0, 1, RunSource::Simulated), plan.points[0].simulate(1).map(|it| it.0)));
+        results.runs.push(SweepRun::new((0, 1, RunSource::Simulated), Ok(simulate(&plan.points[0], 1))));
         (results.legend(&[]), results.runs.remove(0).metrics)
     };
     assert!(!run(SITE, "loss=0").0.contains("Warning"));
@@ -86,7 +92,7 @@ fn a_mean_of_only_some_runs_comes_with_a_warning() {
     let mut results = plan(SITE, &["loss=0,40"]).expect("valid").empty_results("");
     let (with, without) = (RunSample::from([(Metric::LostPercent, 0.0)]), RunSample::new());
     for (point, seed, sample) in [(0, 0, &without), (1, 0, &with), (1, 1, &without)] {
-        results.runs.push(SweepRun::new((point, seed, RunSource::Simulated), Ok(sample.clone())));
+        results.runs.push(SweepRun::new((point, seed, RunSource::Simulated), Ok(only(sample.clone()))));
     }
     let legend = results.legend(&[Metric::LostPercent]);
     assert!(legend.contains("in 1 of 3 runs, lost_percent could not be measured"), "{legend}");
@@ -102,8 +108,7 @@ fn links_come_up_at_the_delay_of_a_satellite() {
 #[test]
 fn seeds_vary_the_placement() {
     let point = plan(SITE, &["delay=50ms", "clients.sensor.count=1"]).expect("valid").points.remove(0);
-    let medians: Vec<f64> =
-        (0..6).map(|seed| point.simulate(seed).expect("the run ends").0[&Metric::P50Ms]).collect();
+    let medians: Vec<f64> = (0..6).map(|seed| simulate(&point, seed).sample[&Metric::P50Ms]).collect();
     assert!(medians.iter().any(|median| (median - medians[0]).abs() > 40.0), "{medians:?}");
 }
 
@@ -124,7 +129,7 @@ fn an_invalid_combination_is_refused_with_its_values() {
         (SITE, "nodes=3,0", "lab.toml, nodes=0: nodes = 0 is not between"),
         (SITE, "replica=3", "also has the keys"),
         (SITE, "delay=25", "with a unit"),
-        (SITE, "loss=0.5", "whole number"),
+        (SITE, "loss=101", "from 0 to 100"),
         (SITE, "election_timeout=450ms", "multiple of 100ms"),
         (SITE, "clients.probe.qos=1", "no [[clients]] has the name"),
         (SITE, "clients.*.profile=other", "unknown variant"),
@@ -152,10 +157,10 @@ fn all_outputs_show_real_runs_beside_simulated_ones() {
     for (seed, source, ms) in
         [(0, RunSource::Simulated, 59.0), (1, RunSource::Simulated, 61.0), (0, RunSource::Real, 50.0)]
     {
-        results.runs.push(SweepRun::new((1, seed, source), Ok(RunSample::from([(Metric::P99Ms, ms)]))));
+        results.runs.push(SweepRun::new((1, seed, source), Ok(only([(Metric::P99Ms, ms)].into()))));
     }
     results.runs.push(SweepRun::new((1, 1, RunSource::Real), Err("no, never".to_owned())));
-    let table = results.table(&[]).markdown();
+    let table = results.markdown(&[]);
     assert!(table.contains("| 1.5s | p99_ms | 60±13 | 50 | +20 % | 2, 1 |"), "{table}");
     assert!(results.legend(&[]).contains("1 of 4 runs failed"));
     let csv = results.csv().expect("it is written to memory");
@@ -165,9 +170,9 @@ fn all_outputs_show_real_runs_beside_simulated_ones() {
         assert!(csv.contains(part), "{part}: {csv}");
     }
     // The axis spans 0 to 80 ms, from y = 276 to y = 36.
-    let svg = results.plot(Metric::P99Ms, AxisScale::Linear).expect("it was measured");
+    let svg = results.plot(&[Metric::P99Ms], AxisScale::Linear).expect("it was measured");
     assert!(svg.contains(" 135.0V57.0") && svg.contains(">real<"), "{svg}");
-    assert!(results.plot(Metric::P50Ms, AxisScale::Linear).is_err());
+    assert!(results.plot(&[Metric::P50Ms], AxisScale::Linear).is_err());
 }
 
 #[test]
@@ -186,4 +191,39 @@ fn seeds_move_the_clients_of_a_scenario_file_unless_it_names_their_nodes() {
 fn a_subscriber_that_disconnects_keeps_its_session() {
     let axes = ["client.logger.weights.disconnect=1", "client.logger.every=100ms"];
     assert_eq!(measured(SCENARIO, &axes, Metric::LostPercent), [0.0]);
+}
+
+#[test]
+fn messages_are_missed_after_suback_only_with_asynchronous_route_propagation() {
+    let mut points = SweepPlan::of_comparison(true, calibrated_costs()).expect("the file is valid").points;
+    points.retain(|point| point.parameter("warm_up").is_some());
+    let missed = |name| {
+        let point = points.iter().find(|point| point.parameter("architecture") == Some(name)).expect(name);
+        (0..3).map(|seed| simulate(point, seed).sample[&Metric::LostQos0Percent]).sum::<f64>()
+    };
+    assert!(missed("routes") > 0.0);
+    assert_eq!((missed("flooding"), missed("ownership")), (0.0, 0.0));
+}
+
+#[test]
+fn nothing_is_lost_or_duplicated_without_faults() {
+    for point in plan(SITE, &["architecture=all,bridged"]).expect("valid").points {
+        let sample = simulate(&point, 0).sample;
+        let harm =
+            [Metric::UndeliveredPercent, Metric::DuplicatedOrReorderedPercent].map(|metric| sample[&metric]);
+        assert_eq!(harm, [0.0; 2], "{}", point.name);
+    }
+}
+
+#[test]
+fn a_flood_costs_a_message_and_its_answer_for_each_other_node() {
+    let frames = measured(SITE, &["architecture=flooding"], Metric::FramesPerMessage)[0];
+    assert!((3.9..5.5).contains(&frames), "{frames}");
+}
+
+#[test]
+fn a_partition_loses_what_is_forwarded_from_memory_only() {
+    let axes = ["architecture=flooding-memory,flooding", "fault=isolate", "duration=30s"];
+    let lost = measured(SITE, &axes, Metric::LostPercent);
+    assert!(lost[0] > 0.0 && lost[1] == 0.0, "{lost:?}");
 }

@@ -62,7 +62,7 @@ pub fn svg(panels: &[Panel], caption: &str, medium: DisplayMedium) -> String {
     };
     let total_width = margins + width * columns as f64;
     let legend = legend_rows(panels, total_width, medium);
-    let footer = ROW_HEIGHT * (legend.len() + usize::from(!caption.is_empty())) as f64 + 4.0;
+    let footer = ROW_HEIGHT * (legend.len() + caption.lines().count()) as f64 + 4.0;
     let height =
         if medium == DisplayMedium::Slide { SLIDE_SIZE.1 - top - bottom - footer } else { PLOT_HEIGHT };
     let row_height = top + height + bottom;
@@ -90,9 +90,10 @@ pub fn svg(panels: &[Panel], caption: &str, medium: DisplayMedium) -> String {
         }
         y += ROW_HEIGHT;
     }
-    if !caption.is_empty() {
+    for line in caption.lines() {
         let style = format!("text-anchor=\"middle\" font-size=\"11\" {MUTED_STYLE}");
-        svg.text(rounded(total_width / 2.0), rounded(y + 5.0), &style, caption);
+        svg.text(rounded(total_width / 2.0), rounded(y + 5.0), &style, line);
+        y += ROW_HEIGHT;
     }
     svg.finish()
 }

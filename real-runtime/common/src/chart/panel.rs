@@ -10,6 +10,17 @@ const CENTRED: &str = "text-anchor=\"middle\"";
 const WIDTH_MIN: f64 = 360.0;
 /// The horizontal offset between neighbouring series, which keeps equal values and their intervals visible.
 const DODGE: f64 = 4.0;
+/// The outlines of the markers other than the circle, from their centres: a triangle, a diamond, a square, an inverted
+/// triangle, a cross, and triangles that point right and left.
+const MARKERS: [&str; 7] = [
+    "m0 -5l4.8 8.4h-9.6z",
+    "m0 -5l5 5l-5 5l-5 -5z",
+    "m-3.4 -3.4h6.8v6.8h-6.8z",
+    "m0 5l4.8 -8.4h-9.6z",
+    "m-1.5 -5h3v3.5h3.5v3h-3.5v3.5h-3v-3.5h-3.5v-3h3.5z",
+    "m5 0l-8.4 4.8v-9.6z",
+    "m-5 0l8.4 4.8v-9.6z",
+];
 
 /// A plot area with its axes.
 #[derive(Clone, Debug)]
@@ -44,6 +55,8 @@ pub struct Series {
     pub colour: &'static str,
     /// An SVG dash pattern, or `none`.
     pub dashes: &'static str,
+    /// Selects the shape of the markers. 0 is a circle.
+    pub marker: usize,
     /// Whether markers and bars are only outlined.
     pub is_hollow: bool,
     pub points: Vec<Point>,
@@ -77,14 +90,28 @@ impl Point {
 impl Series {
     /// A solid series without points.
     pub fn new(name: &str, colour: &'static str) -> Self {
-        Series { name: name.to_owned(), colour, dashes: "none", is_hollow: false, points: Vec::new() }
+        Series {
+            name: name.to_owned(),
+            colour,
+            dashes: "none",
+            marker: 0,
+            is_hollow: false,
+            points: Vec::new(),
+        }
     }
 
     /// Draws the sample for the legend.
     pub(super) fn draw_sample(&self, svg: &mut Svg, x: f64, y: f64, medium: DisplayMedium) {
         svg.path(&format!("M{x:.1} {y:.1}h30"), &self.line_style(medium));
         if self.points.iter().any(|point| point.interval.is_some()) {
-            svg.circle(x + 15.0, y, 3.5, &self.fill_style());
+            self.draw_marker(svg, x + 15.0, y);
+        }
+    }
+
+    fn draw_marker(&self, svg: &mut Svg, x: f64, y: f64) {
+        match (self.marker % (MARKERS.len() + 1)).checked_sub(1) {
+            None => svg.circle(x, y, 3.5, &self.fill_style()),
+            Some(index) => svg.path(&format!("M{x:.1} {y:.1}{}", MARKERS[index]), &self.fill_style()),
         }
     }
 
@@ -136,9 +163,11 @@ impl Panel {
         }
         // Categories have no exact position, so their markers can be further apart.
         let spread = area.width / (self.x.ticks.len() * (self.series.len() + 2)) as f64;
+        let points = self.series.iter().map(|series| series.points.len()).sum::<usize>();
         let dodge = match (self.shape, medium) {
             (SeriesShape::Markers, _) => spread.min(3.0 * DODGE),
-            (_, DisplayMedium::File) => DODGE,
+            // A shift must stay small beside the distance between two points of a curve.
+            (_, DisplayMedium::File) => DODGE.min(area.width / (4 * points).max(1) as f64),
             (_, DisplayMedium::Slide | DisplayMedium::Html) => 0.0,
         };
         for (index, series) in self.series.iter().enumerate() {
@@ -192,7 +221,7 @@ impl Panel {
             if let Some((low, high)) = point.interval {
                 let (low, high) = (self.y_at(area, low), self.y_at(area, high));
                 svg.path(&format!("M{x:.1} {low:.1}V{high:.1}"), &stroke(series.colour));
-                svg.circle(x, y, 3.5, &series.fill_style());
+                series.draw_marker(svg, x, y);
             }
             if point.is_highlighted {
                 let outline = format!("fill=\"none\" {} stroke-width=\"2\"", stroke(series.colour));

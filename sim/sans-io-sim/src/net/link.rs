@@ -14,11 +14,13 @@
 use super::channel::{LinkChannel, LinkFaults};
 use super::pair::{LinkSide, NodePair};
 use super::pipe::{PipeSegment, SimPipe, SizedPayload};
+use super::shared_link::SharedLink;
 use crate::event_queue::EventQueue;
 use crate::host::BootEpoch;
 use crate::rng::{RandomRange, RngStream};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
+use std::rc::Rc;
 
 /// A node closes a link after this time without incoming traffic, including replies to keep-alive probes.
 const LINK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -114,8 +116,8 @@ impl<T: SizedPayload> SimLink<T> {
         }
     }
 
-    pub(super) fn set_config(&mut self, config: LinkConfig) {
-        self.config = config;
+    pub(super) fn set_shared_link(&mut self, to: LinkSide, link: Rc<dyn SharedLink>) {
+        self.channels[to as usize].pipe = SimPipe::over(Some(link));
     }
 
     /// How many random numbers were drawn, for the trace.
@@ -168,9 +170,10 @@ impl<T: SizedPayload> SimLink<T> {
         self.attempt += 1;
         let there = self.delay(LinkSide::High) + self.delay(LinkSide::High);
         let back = self.delay(LinkSide::Low);
-        queue.after(there + back, LinkEvent::Join(self.pair, self.attempt));
+        let distance = self.channels[0].pipe.link().map_or(Duration::ZERO, |link| link.delay());
+        queue.after(there + back + 3 * distance, LinkEvent::Join(self.pair, self.attempt));
         // A handshake crosses the link four times. On a long link, an earlier retry would abort every attempt.
-        let handshake = Duration::from_micros(self.config.latency_us.max.saturating_mul(5));
+        let handshake = Duration::from_micros(self.config.latency_us.max.saturating_mul(5)) + 5 * distance;
         self.schedule_dial(queue, handshake.clamp(DIAL_TIMEOUT_MIN, LINK_TIMEOUT));
     }
 
@@ -189,7 +192,7 @@ impl<T: SizedPayload> SimLink<T> {
         self.number += 1;
         self.epochs = epochs.map(Some);
         for channel in &mut self.channels {
-            channel.pipe = SimPipe::default();
+            channel.pipe = SimPipe::over(channel.pipe.link().cloned());
             channel.black_holed = false;
             channel.free_at = queue.now;
         }

@@ -4,9 +4,11 @@ use super::channel::LinkFaults;
 use super::link::{LinkConfig, LinkEvent, PeerEvent, SimLink};
 use super::pair::{LinkSide, NodePair};
 use super::pipe::SizedPayload;
+use super::shared_link::SharedLink;
 use crate::event_queue::EventQueue;
 use crate::host::{BootEpoch, Node};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// The state of a node's process, as far as it affects links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,10 +44,12 @@ impl<T: SizedPayload> MeshNetwork<T> {
         MeshNetwork { links: pairs.map(|pair| (pair, SimLink::new(seed, pair, config))).collect() }
     }
 
-    /// Replaces the latency and the bandwidth between two nodes, if they have a link.
-    pub(crate) fn set_config(&mut self, one: Node, other: Node, config: LinkConfig) {
-        if let Some(link) = NodePair::of(one, other).and_then(|pair| self.links.get_mut(&pair)) {
-            link.set_config(config);
+    /// Sends the frames from one node to another over `shared`, if the nodes have a link.
+    pub(crate) fn set_shared_link(&mut self, from: Node, to: Node, shared: Rc<dyn SharedLink>) {
+        if let Some(pair) = NodePair::of(from, to)
+            && let Some((link, side)) = self.links.get_mut(&pair).zip(pair.side(to))
+        {
+            link.set_shared_link(side, shared);
         }
     }
 

@@ -6,12 +6,14 @@ mod mesh;
 mod packet_loss;
 mod pair;
 mod pipe;
+mod shared_link;
 mod stream;
 
 pub use channel::LinkFaults;
 pub use link::{LinkConfig, PeerEvent};
 pub use packet_loss::retransmission_delay;
 pub use pipe::{PipeSegment, SimPipe, SizedPayload};
+pub use shared_link::{PacketOutcome, SharedLink};
 pub use stream::{PathFaults, StreamId};
 
 pub(crate) use link::LinkEvent;

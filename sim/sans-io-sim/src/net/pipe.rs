@@ -1,7 +1,9 @@
 //! One direction of a connection: bytes in order, each with its time of arrival.
 
+use super::shared_link::{LinkSender, SharedLink};
 use crate::time::{Duration, Instant};
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 /// A message whose size the network needs to know.
 pub trait SizedPayload {
@@ -32,7 +34,9 @@ pub enum PipeSegment<T> {
 #[derive(Debug)]
 pub struct SimPipe<T> {
     segments: VecDeque<(Instant, PipeSegment<T>)>,
-    /// The number of bytes in `segments`.
+    /// Present if the pipe crosses a shared link. A segment enters `segments` when it has been sent.
+    sender: Option<Box<LinkSender<T>>>,
+    /// The number of bytes in `segments` and `sender`.
     bytes: usize,
     /// The time of the scheduled poll of this pipe.
     poll_at: Option<Instant>,
@@ -42,11 +46,20 @@ pub struct SimPipe<T> {
 
 impl<T> Default for SimPipe<T> {
     fn default() -> Self {
-        SimPipe { segments: VecDeque::new(), bytes: 0, poll_at: None, shut: false }
+        SimPipe { segments: VecDeque::new(), sender: None, bytes: 0, poll_at: None, shut: false }
     }
 }
 
 impl<T: SizedPayload> SimPipe<T> {
+    /// An empty pipe that crosses `link`, if there is one. It sends only in [`SimPipe::polled`].
+    pub fn over(link: Option<Rc<dyn SharedLink>>) -> Self {
+        SimPipe { sender: link.map(|link| Box::new(LinkSender::new(link))), ..SimPipe::default() }
+    }
+
+    pub(super) fn link(&self) -> Option<&Rc<dyn SharedLink>> {
+        self.sender.as_ref().map(|sender| &sender.link)
+    }
+
     /// Enqueues `segment`. It arrives after `latency`, but not before earlier segments. Segments
     /// after an `End` or `Broken` are dropped.
     pub fn put(&mut self, now: Instant, latency: Duration, segment: PipeSegment<T>) {
@@ -55,8 +68,10 @@ impl<T: SizedPayload> SimPipe<T> {
         }
         self.shut = matches!(segment, PipeSegment::End | PipeSegment::Broken);
         self.bytes += segment.size();
-        let last = self.last_arrival().unwrap_or(Instant::ZERO);
-        self.segments.push_back((last.max(now + latency), segment));
+        match &mut self.sender {
+            Some(sender) => sender.push(now, latency, segment),
+            None => push_in_order(&mut self.segments, now + latency, segment),
+        }
     }
 
     /// The arrival time of the last segment in transit.
@@ -67,6 +82,7 @@ impl<T: SizedPayload> SimPipe<T> {
     /// Breaks the pipe. Of the segments in transit, the first `keep` still arrive.
     pub fn break_after(&mut self, now: Instant, latency: Duration, keep: usize) {
         self.segments.truncate(keep);
+        self.sender.iter_mut().for_each(|sender| sender.discard_waiting());
         self.bytes = self.segments.iter().map(|(_, segment)| segment.size()).sum();
         self.shut = self
             .segments
@@ -117,8 +133,7 @@ impl<T: SizedPayload> SimPipe<T> {
     /// Returns the time at which the caller must next poll this pipe for arrivals, and records that poll as
     /// scheduled. Returns `None` if the pipe is empty or that poll is already scheduled.
     pub fn schedule_poll(&mut self, now: Instant) -> Option<Instant> {
-        let (at, _) = self.segments.front()?;
-        let at = (*at).max(now);
+        let at = self.due_at()?.max(now);
         if self.poll_at.is_some_and(|planned| planned <= at) {
             return None;
         }
@@ -126,8 +141,17 @@ impl<T: SizedPayload> SimPipe<T> {
         Some(at)
     }
 
-    /// Records that the scheduled poll has happened.
+    /// The time of the next arrival or transmission.
+    pub fn due_at(&self) -> Option<Instant> {
+        let arrival = self.segments.front().map(|(at, _)| *at);
+        self.sender.as_ref().map_or(arrival, |sender| sender.due_at().into_iter().chain(arrival).min())
+    }
+
+    /// Records that the scheduled poll has happened, and sends the packets that are due.
     pub fn polled(&mut self, now: Instant) {
+        if let Some(sender) = &mut self.sender {
+            sender.transmit(now, |at, segment| push_in_order(&mut self.segments, at, segment));
+        }
         if self.poll_at.is_some_and(|planned| planned <= now) {
             self.poll_at = None;
         }
@@ -147,6 +171,11 @@ impl<T: SizedPayload> SimPipe<T> {
     pub fn segments(&self) -> usize {
         self.segments.len()
     }
+}
+
+fn push_in_order<T>(segments: &mut VecDeque<(Instant, T)>, at: Instant, segment: T) {
+    let at = segments.back().map_or(at, |(last, _)| at.max(*last));
+    segments.push_back((at, segment));
 }
 
 impl<T: SizedPayload> PipeSegment<T> {

@@ -120,6 +120,7 @@ impl SimStream {
         id: StreamId,
         client: usize,
         node: Node,
+        [to_server, to_client]: [SimPipe<Bytes>; 2],
     ) -> Self {
         let mut stream = SimStream {
             id,
@@ -128,8 +129,8 @@ impl SimStream {
             accepted_by: None,
             server_closed: false,
             black_holed: path.faults.black_hole,
-            to_server: SimPipe::default(),
-            to_client: SimPipe::default(),
+            to_server,
+            to_client,
             unsent: VecDeque::new(),
             closing: false,
             server_reads: true,

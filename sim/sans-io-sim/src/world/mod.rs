@@ -82,7 +82,7 @@ mod system;
 mod triggers;
 
 pub use crate::host::{BootEpoch, NodeClock, SimHost};
-pub use crate::net::{LinkConfig, PeerEvent, SizedPayload, StreamId};
+pub use crate::net::{LinkConfig, PacketOutcome, PeerEvent, SharedLink, SizedPayload, StreamId};
 pub use crate::trace::{TraceEvent, TraceHash};
 pub use bytes::Bytes;
 pub use config::{NetworkConfig, NodeConfig, SimConfig};

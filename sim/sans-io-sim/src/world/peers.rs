@@ -6,9 +6,10 @@ use super::engine::World;
 use super::history::HistoryEvent;
 use super::system::System;
 use crate::host::Node;
-use crate::net::{LinkConfig, LinkDelivery, LinkEvent, MeshNetwork, PeerEvent, SizedPayload};
+use crate::net::{LinkConfig, LinkDelivery, LinkEvent, MeshNetwork, PeerEvent, SharedLink, SizedPayload};
 use crate::rng::{RandomRange, RngStream};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 const DATAGRAM_LATENCY_US: RandomRange = RandomRange { min: 50, max: 1_000 };
 /// The share of datagrams that are lost at random. None are lost once the fault period has ended.
@@ -52,9 +53,9 @@ impl<M: SizedPayload> PeerNetwork<M> {
 }
 
 impl<S: System> World<S> {
-    /// Gives the link between two nodes its own latency and bandwidth, before the run.
-    pub fn set_link_config(&mut self, one: Node, other: Node, config: LinkConfig) {
-        self.peers.mesh.set_config(one, other, config);
+    /// Sends the messages from one node to another over `link`. Call it before the run, for both directions.
+    pub fn set_shared_link(&mut self, from: Node, to: Node, link: Rc<dyn SharedLink>) {
+        self.peers.mesh.set_shared_link(from, to, link);
     }
 
     /// Sends a message to another node. Without a link to that node, the message is lost.

@@ -5,8 +5,11 @@ use super::engine::World;
 use super::system::{ClientEvent, ServerEvent, System};
 use crate::fault::ClientFault;
 use crate::host::{BootEpoch, Node};
-use crate::net::{NetPath, PipeSegment, SimStream, StreamDirection, StreamId, StreamPoll};
+use crate::net::{
+    NetPath, PipeSegment, SharedLink, SimPipe, SimStream, StreamDirection, StreamId, StreamPoll,
+};
 use bytes::Bytes;
+use std::rc::Rc;
 
 /// All client connections (byte streams) of a run, and the network path of each client.
 pub(super) struct ClientStreams {
@@ -46,9 +49,19 @@ impl ClientStreams {
 impl<S: System> World<S> {
     /// Opens a stream from a client to a node. The client may write at once.
     pub fn connect(&mut self, client: usize, node: Node) -> StreamId {
-        let id = StreamId(self.streams.streams.len());
+        self.connect_over(client, node, [None, None])
+    }
+
+    /// Like [`World::connect`], with a shared link towards the node and one towards the client.
+    pub fn connect_over(
+        &mut self,
+        client: usize,
+        node: Node,
+        links: [Option<Rc<dyn SharedLink>>; 2],
+    ) -> StreamId {
+        let (id, path) = (StreamId(self.streams.streams.len()), &mut self.streams.paths[client]);
         let stream =
-            SimStream::open(&mut self.context.queue, &mut self.streams.paths[client], id, client, node);
+            SimStream::open(&mut self.context.queue, path, id, client, node, links.map(SimPipe::over));
         self.streams.streams.push(stream);
         id
     }

@@ -55,7 +55,9 @@ impl BrokerSystem<'_> {
         let Some(sites) = &self.sites else { return };
         let operator = &self.bridges.operator;
         let changes: Vec<_> = operator.changes.values().copied().collect();
-        let configs = self.scenario.bridges(self.id(node), &changes);
+        let own = self.paths.wan.bridge(self.scenario, self.id(node));
+        let configs =
+            own.map_or_else(|| self.scenario.bridges(sites, self.id(node), &changes), |own| vec![own]);
         // A key modulo the number of bridges is the index of its bridge.
         let (first_key, mut entries) = (operator.version * configs.len(), Vec::new());
         for (mut config, bridge) in configs.into_iter().zip(sites.bridges_of(self.site(node))) {

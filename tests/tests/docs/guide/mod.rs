@@ -72,7 +72,6 @@ pages! {
     devices: "devices.md",
     experiments: "experiments.md",
     extending: "extending.md",
-    geography: "geography.md",
     hardware: "hardware.md",
     import: "import.md",
     install: "install.md",
@@ -83,7 +82,6 @@ pages! {
     recovery: "recovery.md",
     security: "security.md",
     sensors: "sensors.md",
-    site_model: "site-model.md",
     topics: "topics.md",
     torture: "torture.md",
 }

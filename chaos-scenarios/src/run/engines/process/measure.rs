@@ -6,9 +6,11 @@ use super::{ProcessOptions, files, setup};
 use crate::run::engines::emulation::EmulationSettings;
 use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use broker_core::ids::NodeId;
+use broker_core::internal::bridge::Rule;
 use broker_core::time::Instant;
 use quorate_common::config::Config;
 use quorate_process::{CpuQuota, loopback};
+use serde_json::json;
 use sim::scenario::{BrokerOption, FaultKind, Scenario};
 use std::io;
 use std::net::Ipv4Addr;
@@ -25,6 +27,8 @@ pub(crate) fn check(scenario: &Scenario, measurement: MeasurementSetup<'_>) -> R
         FaultKind::Configure {
             option: BrokerOption::ShardKey | BrokerOption::LatencyBudget | BrokerOption::Placement(_),
         } => Ok(()),
+        // Only the bridges of a site file have filters.
+        FaultKind::BridgedSites { .. } if !measurement.environment.wan.bridge_filters.is_empty() => Ok(()),
         _ => files::check_fault(kind),
     })?;
     let quotas = loopback::check_available().and_then(|()| CpuQuotas::new(scenario, Some(measurement)));
@@ -42,21 +46,34 @@ pub(crate) fn run(
     super::perform_with(&scenario, false, options, Some(measurement))
 }
 
-/// Whether the links between nodes pass through relays, which also count their traffic. A relay costs time, so
-/// links that need none are direct.
+/// Whether the links between nodes and between sites pass through relays, which also count their traffic. A relay
+/// costs time, so links that need none are direct.
 pub(crate) fn uses_relays(scenario: &Scenario, measurement: MeasurementSetup<'_>) -> bool {
-    EmulationSettings::with_sites(&scenario.topology, &measurement.environment.wan)
-        != EmulationSettings::default()
+    EmulationSettings::of(&scenario.topology) != EmulationSettings::default()
+        || !measurement.environment.wan.links.is_empty()
         || scenario.faults.iter().any(|fault| fault.kind.client().is_none())
+        || scenario.bridge_count() > 0
 }
 
 /// Adjusts the configuration of a node.
 pub(super) fn configure(
     config: &mut Config,
     scenario: &Scenario,
+    node: NodeId,
     measurement: MeasurementSetup<'_>,
     net: Ipv4Addr,
 ) {
+    if let Some(bridge) = measurement.environment.wan.bridge(scenario, node) {
+        let remote = scenario.topology.nodes.iter().take(bridge.addresses.len());
+        let addresses =
+            Vec::from_iter(remote.map(|spec| setup::relay_address(net, node, spec.node).to_string()));
+        let filters = |rules: &[Rule]| Vec::from_iter(rules.iter().map(|rule| rule.filter().to_string()));
+        let table = json!({
+            "name": bridge.name, "address": addresses[0], "fallback_addresses": addresses[1..], "qos": 2,
+            "out": filters(&bridge.outgoing), "in": filters(&bridge.incoming), "keep_alive_s": bridge.keep_alive_s,
+        });
+        config.bridge.push(serde_json::from_value(table).expect("the keys are those of [[bridge]]"));
+    }
     config.latency_budget_ms = u32::try_from(scenario.latency_budget().as_millis()).unwrap_or(u32::MAX);
     // A quota applies only after the start, so the node would assume that it has all cores.
     if measurement.environment.cpu.as_ref().is_some_and(|cpu| cpu.quota.is_some()) {

@@ -1,8 +1,8 @@
 //! The network between nodes. Each link runs through a relay, which delays or blocks the traffic as
 //! the scenario says. Packet loss delays each read of each connection by its own retransmissions,
-//! and also the opening and the closing of a connection.
+//! and also the opening and the closing of a connection. A connection between sites first crosses their link.
 
-use super::frame_reader::FrameReader;
+use super::site_links::{SitePipe, SiteRoute};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Duration;
@@ -10,8 +10,9 @@ use bytes::{Buf as _, Bytes};
 use quorate_node::transport::{Listener, Net as _, TokioNet};
 use quorate_node::util::deadline_timer::DeadlineTimer;
 use sans_io_sim::fault::retransmission_delay;
+use sans_io_sim::parts::PipeSegment;
 use sim::scenario_driver::LinkFaults;
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -47,10 +48,7 @@ struct LinkRelay {
     /// The number of bytes that were passed on in this direction.
     relayed_bytes: Cell<u64>,
     wakers: RefCell<Vec<Waker>>,
-    frame_observer: OnceCell<FrameObserver>,
 }
-
-type FrameObserver = Box<dyn Fn(&[u8])>;
 
 impl LinkRelays {
     /// Creates fault-free relays between all of these nodes.
@@ -68,14 +66,6 @@ impl LinkRelays {
             if relay.faults.replace(faults) != faults {
                 relay.wake();
             }
-        }
-    }
-
-    /// Calls `observer` with each frame that reaches a node. The links must not be encrypted.
-    pub(super) fn observe_frames(&self, observer: impl Fn(NodeId, NodeId, &[u8]) + Clone + 'static) {
-        for (&(from, to), relay) in &self.0 {
-            let observer = observer.clone();
-            relay.frame_observer.get_or_init(|| Box::new(move |frame| observer(from, to, frame)));
         }
     }
 
@@ -98,30 +88,37 @@ impl LinkRelays {
         &self,
         from: NodeId,
         to: NodeId,
-        mut listener: TcpListener,
+        listener: TcpListener,
         address: SocketAddr,
+        route: Option<SiteRoute>,
     ) {
-        let (forward, reverse) = (self.0[&(from, to)].clone(), self.0[&(to, from)].clone());
-        spawn_local(async move {
-            while let Ok((stream, _)) = Listener::accept(&mut listener).await {
-                spawn_local(RelayedLink::run(stream, address, forward.clone(), reverse.clone()));
-            }
-        });
+        serve(listener, address, [(from, to), (to, from)].map(|pair| self.0[&pair].clone()), route);
     }
+}
+
+/// Forwards the connections of remote clients to the node at `address`.
+pub(super) fn open_for_clients(listener: TcpListener, address: SocketAddr, route: SiteRoute) {
+    serve(listener, address, [(); 2].map(|()| Rc::new(LinkRelay::new(Rng::from_seed(0)))), Some(route));
+}
+
+fn serve(
+    mut listener: TcpListener,
+    address: SocketAddr,
+    relays: [Rc<LinkRelay>; 2],
+    route: Option<SiteRoute>,
+) {
+    spawn_local(async move {
+        while let Ok((stream, _)) = Listener::accept(&mut listener).await {
+            let pipes = route.as_ref().map_or([None, None], |route| route.open().map(Some));
+            spawn_local(RelayedLink::run(stream, address, relays.clone(), pipes));
+        }
+    });
 }
 
 impl LinkRelay {
     fn new(rng: Rng) -> Self {
-        let (faults, loss_percent, resets, relayed_bytes, wakers, frame_observer) = Default::default();
-        LinkRelay {
-            faults,
-            loss_percent,
-            rng: RefCell::new(rng),
-            resets,
-            relayed_bytes,
-            wakers,
-            frame_observer,
-        }
+        let (faults, loss_percent, resets, relayed_bytes, wakers) = Default::default();
+        LinkRelay { faults, loss_percent, rng: RefCell::new(rng), resets, relayed_bytes, wakers }
     }
 
     /// Draws the time that retransmissions add to the next packet.
@@ -155,8 +152,8 @@ impl RelayedLink {
     async fn run(
         mut inbound: TcpStream,
         address: SocketAddr,
-        forward: Rc<LinkRelay>,
-        reverse: Rc<LinkRelay>,
+        [forward, reverse]: [Rc<LinkRelay>; 2],
+        [forward_pipe, reverse_pipe]: [Option<SitePipe>; 2],
     ) {
         let resets = forward.resets.get();
         let syn_delay = (forward.loss_delay() + reverse.loss_delay()) * SYN_TIMEOUT_FACTOR;
@@ -164,26 +161,34 @@ impl RelayedLink {
             sleep(syn_delay).await;
         }
         let mut link = RelayedLink {
-            forward: RelayDirection::new(forward),
-            reverse: RelayDirection::new(reverse),
+            forward: RelayDirection::new(forward, forward_pipe),
+            reverse: RelayDirection::new(reverse, reverse_pipe),
             resets,
         };
+        if let Some(pipe) = &mut link.forward.site_pipe {
+            pipe.put(PipeSegment::Open);
+        }
+        let mut timer = DeadlineTimer::new();
         // If the node gives up while the link is blocked, its peer never sees the connection.
         let gets_through = poll_fn(|context| {
-            link.forward.read_from(&mut inbound, context);
-            let is_closed =
-                [&link.forward, &link.reverse].map(|direction| is_closed(direction.relay.watch(context)));
-            match (link.is_reset() || link.forward.ended, is_closed) {
-                (true, _) => Poll::Ready(false),
-                (false, [false, false]) => Poll::Ready(true),
-                (false, _) => Poll::Pending,
+            loop {
+                link.forward.read_from(&mut inbound, context);
+                let is_closed = [&link.forward, &link.reverse].map(|it| is_closed(it.relay.watch(context)));
+                if link.is_reset() || link.forward.ended {
+                    return Poll::Ready(false);
+                }
+                if link.forward.is_open && is_closed == [false; 2] {
+                    return Poll::Ready(true);
+                }
+                if link.forward.crossing_due_at().is_none_or(|at| timer.poll(at, context).is_pending()) {
+                    return Poll::Pending;
+                }
             }
         });
         if !gets_through.await {
             return;
         }
         let Ok(mut outbound) = TokioNet.connect(address).await else { return };
-        let mut timer = DeadlineTimer::new();
         poll_fn(|context| link.poll(&mut inbound, &mut outbound, &mut timer, context)).await;
     }
 
@@ -207,7 +212,8 @@ impl RelayedLink {
             if is_over || self.is_reset() {
                 return Poll::Ready(());
             }
-            let next = forward.into_iter().chain(reverse).min();
+            let crossings = [&self.forward, &self.reverse].map(RelayDirection::crossing_due_at);
+            let next = [forward, reverse].into_iter().chain(crossings).flatten().min();
             if next.is_none_or(|at| timer.poll(at, context).is_pending()) {
                 return Poll::Pending;
             }
@@ -233,41 +239,61 @@ struct RelayDirection {
     shut: bool,
     /// When a bandwidth-limited link can take more bytes.
     free_at: Instant,
-    frames: FrameReader,
+    site_pipe: Option<SitePipe>,
+    /// Whether the opening of the connection has crossed `site_pipe`.
+    is_open: bool,
+    /// Whether the end of the stream was read. It may not have crossed `site_pipe` yet.
+    has_read_all: bool,
 }
 
 impl RelayDirection {
-    fn new(relay: Rc<LinkRelay>) -> Self {
-        let (in_flight, now, frames) = (VecDeque::new(), Instant::now(), FrameReader::default());
+    fn new(relay: Rc<LinkRelay>, site_pipe: Option<SitePipe>) -> Self {
         RelayDirection {
             relay,
-            in_flight,
+            in_flight: VecDeque::new(),
             bytes: 0,
             ended: false,
-            shut_at: now,
+            shut_at: Instant::now(),
             shut: false,
-            free_at: now,
-            frames,
+            free_at: Instant::now(),
+            is_open: site_pipe.is_none(),
+            site_pipe,
+            has_read_all: false,
         }
+    }
+
+    fn crossing_due_at(&self) -> Option<Instant> {
+        self.site_pipe.as_ref()?.due_at()
     }
 
     /// Buffers the sender's available bytes.
     fn read_from(&mut self, from: &mut TcpStream, context: &mut Context<'_>) {
         let mut buffer = [0; READ_BYTES];
-        while !self.ended && self.bytes < IN_FLIGHT_BYTES_MAX {
+        while !self.has_read_all && self.bytes < IN_FLIGHT_BYTES_MAX {
             let mut read = ReadBuf::new(&mut buffer);
-            match Pin::new(&mut *from).poll_read(context, &mut read) {
-                Poll::Pending => return,
-                Poll::Ready(Ok(())) if !read.filled().is_empty() => {
-                    let at = Instant::now() + self.relay.faults.get().extra + self.relay.loss_delay();
-                    self.bytes += read.filled().len();
-                    self.in_flight.push_back((at, Bytes::copy_from_slice(read.filled())));
-                }
-                Poll::Ready(_) => {
-                    self.ended = true;
-                    self.shut_at = Instant::now() + self.relay.loss_delay();
-                }
+            let Poll::Ready(result) = Pin::new(&mut *from).poll_read(context, &mut read) else { break };
+            self.bytes += read.filled().len();
+            self.has_read_all = result.is_err() || read.filled().is_empty();
+            let segment = match self.has_read_all {
+                true => PipeSegment::End,
+                false => PipeSegment::Data(Bytes::copy_from_slice(read.filled())),
+            };
+            match &mut self.site_pipe {
+                Some(pipe) => pipe.put(segment),
+                None => self.accept(segment),
             }
+        }
+        while let Some(segment) = self.site_pipe.as_mut().and_then(SitePipe::take) {
+            self.accept(segment);
+        }
+    }
+
+    fn accept(&mut self, segment: PipeSegment<Bytes>) {
+        let at = Instant::now() + self.relay.loss_delay();
+        match segment {
+            PipeSegment::Open => self.is_open = true,
+            PipeSegment::Data(bytes) => self.in_flight.push_back((at + self.relay.faults.get().extra, bytes)),
+            PipeSegment::End | PipeSegment::Broken => (self.ended, self.shut_at) = (true, at),
         }
     }
 
@@ -296,9 +322,6 @@ impl RelayDirection {
             match Pin::new(&mut *to).poll_write(context, &bytes[..bytes.len().min(write_max)]) {
                 Poll::Pending => return Ok(None),
                 Poll::Ready(Ok(count)) if count > 0 => {
-                    if let Some(observer) = self.relay.frame_observer.get() {
-                        self.frames.push(&bytes[..count]).iter().for_each(|frame| observer(frame));
-                    }
                     bytes.advance(count);
                     self.bytes -= count;
                     self.relay.relayed_bytes.update(|total| total + count as u64);

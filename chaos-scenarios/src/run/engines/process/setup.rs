@@ -104,7 +104,9 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
                 Architecture::Centralized | Architecture::Ownership { .. } => None,
             };
             // The members learn the address of a joining node only when they are told to admit it.
-            let founders = scenario.topology.nodes.iter().filter(|member| !member.joins);
+            let cluster = scenario.site_of(spec.node);
+            let founders =
+                scenario.topology.nodes.iter().filter(|it| !it.joins && scenario.site_of(it.node) == cluster);
             let members = founders.map(|member| MemberOption {
                 node: member.node.0,
                 address: match member.node == spec.node {
@@ -113,7 +115,7 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
                 },
             });
             Some(ClusterOptions {
-                name: "chaos".to_owned(),
+                name: format!("chaos-{cluster}"),
                 node: spec.node.0,
                 architecture: match scenario.extension() {
                     Some(extension) => ArchitectureOption::Custom(extension),

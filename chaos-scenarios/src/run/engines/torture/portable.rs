@@ -15,7 +15,7 @@ use chaos_checkers::checkers::CONVERGES;
 use quorate_common::escape::plain;
 use sim::RunOutcome;
 use sim::history::{EventKind, History, Packet};
-use sim::measure::MeasurementEnvironment;
+use sim::measure::{MeasurementEnvironment, SiteLink};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 
 /// The keep alive for clients that have none of their own, in seconds.
@@ -119,11 +119,12 @@ pub(super) fn experiment(
             "a recipe cannot limit its nodes' CPU time; measure the capacity with --on process".to_owned()
         );
     }
-    let is_distance = |kind: &FaultKind| matches!(kind, FaultKind::Latency { client, extra_ms: 1.. } if environment.wan.placeholders().any(|it| it == *client));
-    let has_bandwidth = environment.wan.links.values().any(|link| link.bytes_per_ms.is_some());
-    if has_bandwidth || scenario.faults.iter().any(|fault| is_distance(&fault.kind)) {
-        return Err("a recipe cannot delay the traffic between sites; remove the delay, or use --on process"
-            .to_owned());
+    let is_local =
+        |link: &SiteLink| link.delay.is_zero() && link.kbit_per_s.is_none() && link.loss_percent == 0.0;
+    if !environment.wan.links.values().all(is_local) {
+        return Err(
+            "a recipe cannot delay, limit or lose the traffic between sites; use --on process".to_owned()
+        );
     }
     process::check_scenario(scenario, "this recipe", &|kind| match kind {
         FaultKind::CrashAtDiskOp { .. } | FaultKind::CrashInRecovery { .. } => {

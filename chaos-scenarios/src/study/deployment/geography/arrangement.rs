@@ -1,16 +1,14 @@
 //! The places of the nodes, the clients and the fault in one run.
 
-use super::spread::{SeededSampler, fraction, golden};
+use super::spread::{SeededSampler, fraction};
 use super::{ClientGroupPlacement, SiteTopology, ZipfDistribution};
 use crate::study::deployment::{ClientGroup, Deployment, TopicTemplate};
-use crate::study::experiment::{FaultClass, FaultTarget, Link, NodeLayout, SiteMap};
+use crate::study::experiment::{ComparedArchitecture, FaultClass, FaultTarget, SiteMap};
 use broker_core::ids::NodeId;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
 use sans_io_sim::Rng;
-use std::collections::BTreeMap;
 
-/// Sites are numbered as in the [`NodeLayout`], so node 1 is at site 0.
 pub(crate) struct SitePlacement {
     pub(crate) map: SiteMap,
     pub(crate) target: FaultTarget,
@@ -45,34 +43,23 @@ impl ClientOverrides {
             .expect("the file was checked")
             .of(self.placeholders.0, self.placeholders.1)
     }
-}
 
-impl SitePlacement {
-    /// The clients take the sites in turn, from the site `rotation` on. A fault hits the first node or the last
-    /// site.
-    pub(crate) fn in_turn(deployment: &Deployment, layout: &NodeLayout, rotation: u32) -> Self {
-        let mut indices = 0_u32..;
-        let mut client = |number: u64| {
-            let index = indices.next().expect("the clients are limited");
-            ClientOverrides {
-                placeholders: (number, index % deployment.nodes + 1),
-                rank: golden(number),
-                ping_phase: 1.0,
-                site: ((index + rotation) % layout.sites) as usize,
-                moves: Vec::new(),
-            }
-        };
-        let groups =
-            deployment.clients.iter().map(|group| (0..group.count).map(&mut client).collect()).collect();
-        SitePlacement { map: layout.uniform_map(), target: FaultTarget::first(layout), groups, warm_up_ms: 0 }
+    /// The filter with which a bridge serves this client's subscription `template`, and those of its neighbours.
+    pub(crate) fn bridged_filter(&self, template: &str) -> String {
+        TopicTemplate::parse(template).expect("the file was checked").for_all_at(self.placeholders.1)
     }
 }
 
 impl SiteTopology {
     /// The arrangement of `seed`.
-    pub(crate) fn arrange(&self, deployment: &Deployment, layout: &NodeLayout, seed: u64) -> SitePlacement {
-        let mut arrangement = self.arrange_without_locality(deployment, layout, seed);
-        let (groups, map) = (&mut arrangement.groups, &arrangement.map);
+    pub(crate) fn arrange(
+        &self,
+        deployment: &Deployment,
+        variant: ComparedArchitecture,
+        seed: u64,
+    ) -> SitePlacement {
+        let mut arrangement = self.arrange_without_locality(deployment, variant, seed);
+        let groups = &mut arrangement.groups;
         for (index, (group, rules)) in deployment.clients.iter().zip(&self.groups).enumerate() {
             let Some(percent) = rules.locality_percent else { continue };
             let spread = SeededSampler { seed, purpose: &format!("locality of {}", group.name) };
@@ -88,7 +75,7 @@ impl SiteTopology {
                 let site = site_at(0.0);
                 let moves = groups[index][client].moves.iter().map(|(at, _)| (*at, site_at(*at))).collect();
                 let client = &mut groups[index][client];
-                (client.site, client.moves, client.placeholders.1) = (site, moves, map.number(site));
+                (client.site, client.moves, client.placeholders.1) = (site, moves, site as u32 + 1);
             }
         }
         arrangement
@@ -98,14 +85,15 @@ impl SiteTopology {
     pub(crate) fn arrange_without_locality(
         &self,
         deployment: &Deployment,
-        layout: &NodeLayout,
+        variant: ComparedArchitecture,
         seed: u64,
     ) -> SitePlacement {
-        let map = self.site_map(layout, seed);
-        let target = self.fault_target(&map, seed);
+        let order = self.site_order(seed);
+        let map = self.site_map(&order, variant);
+        let target = self.fault_target(&map, &order, seed);
         let anchor = match deployment.fault.unwrap_or(FaultClass::None) {
             FaultClass::SiteCut => Some(target.site),
-            FaultClass::None | FaultClass::RollingRestart => (!self.is_named()).then_some(0),
+            FaultClass::None | FaultClass::RollingRestart => (!self.is_named).then_some(order[0]),
             _ => target.nodes.first().map(|node| map.site_of(*node)),
         };
         let place = |(group, rules)| place_group(group, rules, deployment.seconds as f64, &map, anchor, seed);
@@ -113,50 +101,50 @@ impl SiteTopology {
         SitePlacement { map, target, groups, warm_up_ms: self.warm_up_ms }
     }
 
-    /// Numbers the sites and the nodes. The numbers matter: node 1 is the central broker, the hub or the root.
-    fn site_map(&self, layout: &NodeLayout, seed: u64) -> SiteMap {
-        let (with_nodes, without): (Vec<usize>, Vec<usize>) =
-            (0..self.sites.len()).partition(|site| self.sites[*site].nodes > 0);
-        let others = Vec::from_iter(with_nodes.into_iter().filter(|site| Some(*site) != self.hub));
-        let mut order = Vec::from_iter(self.hub);
-        order.extend(SeededSampler { seed, purpose: "sites" }.order(&others, None));
-        order.extend(without);
-        let mut map = layout.uniform_map();
-        map.sites = order.iter().map(|site| (*site, self.sites[*site].name.clone())).collect();
-        if !self.is_named() {
-            return map;
-        }
-        let link = |one: usize, other: usize| -> ((usize, usize), Link) {
-            ((one, other), self.links[&(order[one].min(order[other]), order[one].max(order[other]))])
-        };
-        let pairs = (0..order.len()).flat_map(|other| (0..other).map(move |one| (one, other)));
-        map.links = pairs.map(|(one, other)| link(one, other)).collect::<BTreeMap<_, _>>();
-        if !layout.is_bridged {
-            let nodes = order
-                .iter()
-                .enumerate()
-                .flat_map(|(number, site)| vec![number; self.sites[*site].nodes as usize]);
-            map.node_sites = nodes.take(layout.nodes() as usize).collect();
-        }
-        map
+    /// The sites that have nodes, in the order of their nodes. Node 1 is the central broker, the hub or the root.
+    fn site_order(&self, seed: u64) -> Vec<usize> {
+        let hub = self.hub.or(self.first_listed);
+        let others = (0..self.sites.len()).filter(|site| self.sites[*site].nodes > 0 && Some(*site) != hub);
+        let others = SeededSampler { seed, purpose: "sites" }.order(&Vec::from_iter(others), None);
+        hub.into_iter().chain(others).collect()
     }
 
-    fn fault_target(&self, map: &SiteMap, seed: u64) -> FaultTarget {
-        let (spread, pinned) =
-            (SeededSampler { seed, purpose: "fault" }, self.fault_site.map(|site| map.index_of(site)));
+    fn site_map(&self, order: &[usize], variant: ComparedArchitecture) -> SiteMap {
+        let cluster_of =
+            |site: usize| (variant == ComparedArchitecture::BRIDGED).then_some(self.sites[site].cluster);
+        let (mut known, mut clusters) = (Vec::new(), vec![0; self.sites.len()]);
+        for &site in order {
+            clusters[site] = known.iter().position(|it| *it == cluster_of(site)).unwrap_or(known.len());
+            known.extend((clusters[site] == known.len()).then(|| cluster_of(site)));
+        }
+        for site in (0..self.sites.len()).filter(|site| self.sites[*site].nodes == 0) {
+            let nearest = order.iter().min_by_key(|other| self.link(site, **other).delay_ms);
+            clusters[site] = clusters[*nearest.expect("a site has a node")];
+        }
+        let mut node_sites =
+            Vec::from_iter(order.iter().flat_map(|it| vec![*it; self.sites[*it].nodes as usize]));
+        node_sites.sort_by_key(|site| clusters[*site]);
+        if variant.is_centralized() {
+            node_sites.truncate(1);
+        }
+        let names = self.sites.iter().map(|site| site.name.clone()).collect();
+        SiteMap { names, node_sites, clusters, links: self.links.clone() }
+    }
+
+    fn fault_target(&self, map: &SiteMap, order: &[usize], seed: u64) -> FaultTarget {
+        let spread = SeededSampler { seed, purpose: "fault" };
         let (there, elsewhere): (Vec<NodeId>, Vec<NodeId>) =
-            map.nodes().partition(|node| pinned.is_none_or(|site| site == map.site_of(*node)));
+            map.nodes().partition(|node| self.fault_site.is_none_or(|site| site == map.site_of(*node)));
         let mut nodes = spread.order(&there, None);
         // A central broker at another site is not affected.
         if !nodes.is_empty() {
             nodes.extend(spread.order(&elsewhere, None));
         }
-        let sites: Vec<usize> = (0..self.sites.len()).collect();
+        let drawn = spread.order(&Vec::from_iter(0..self.sites.len()), None)[0];
         // Among sites that are alike, only the hub is special.
-        let drawn = spread.order(&sites, None)[0];
         FaultTarget {
             nodes,
-            site: pinned.unwrap_or(if self.is_named() { map.index_of(drawn) } else { drawn }),
+            site: self.fault_site.unwrap_or_else(|| if self.is_named { drawn } else { order[drawn] }),
         }
     }
 }
@@ -171,8 +159,7 @@ fn place_group(
 ) -> Vec<ClientOverrides> {
     let (spread, count) =
         (SeededSampler { seed, purpose: &format!("group {}", group.name) }, group.count as usize);
-    let listed = if rules.sites.is_empty() { (0..map.sites.len()).collect() } else { rules.sites.clone() };
-    let allowed: Vec<usize> = listed.into_iter().map(|site| map.index_of(site)).collect();
+    let allowed = if rules.sites.is_empty() { (0..map.names.len()).collect() } else { rules.sites.clone() };
     let numbers = match rules.popularity {
         Some(popularity) => popularity.draw(&spread.fractions(count, "topics")),
         None => (0..group.count).collect(),
@@ -189,7 +176,7 @@ fn place_group(
                 second += every_s * (0.5 + fraction(&mut rng));
             }
         }
-        let placeholders = (numbers[index], map.number(site));
+        let placeholders = (numbers[index], site as u32 + 1);
         ClientOverrides { placeholders, rank: ranks[index], ping_phase: ping_phases[index], site, moves }
     };
     spread.evenly(count, &allowed, anchor).into_iter().enumerate().map(itinerary).collect()

@@ -1,19 +1,19 @@
 //! The sites of a site file, the links between them, and the rules that place its clients.
-//! `docs/guide/geography.md` describes the keys.
+//! `docs/guide/experiments.md` describes the keys.
 //!
-//! A [`SiteTopology`] holds what the file states. For each seed, an [`SitePlacement`] decides all that it
+//! A [`SiteTopology`] holds what the file states. For each seed, a [`SitePlacement`] decides all that it
 //! leaves open.
 
 mod arrangement;
+mod clusters;
 mod file;
 mod link_file;
 mod spread;
 
 pub(crate) use arrangement::{ClientOverrides, SitePlacement};
-pub(crate) use file::{GROUP_KEYS, KEYS};
+pub(crate) use file::{GROUP_KEYS, KEYS, LinkDefaults};
 pub(crate) use spread::SeededSampler;
 
-use super::Deployment;
 use crate::study::experiment::Link;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,11 +30,15 @@ struct NamedLink {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SiteTopology {
     sites: Vec<Site>,
-    /// The link of each pair of named sites, with the lower index first. Empty if all sites are alike.
-    links: BTreeMap<(usize, usize), Link>,
+    /// Whether the file names its sites, or places its nodes.
+    is_named: bool,
+    /// The link of each pair of sites, with the lower index first.
+    pub(crate) links: BTreeMap<(usize, usize), Link>,
     /// The site of node 1.
     hub: Option<usize>,
-    fault_site: Option<usize>,
+    /// The first site of `clusters`, which is the default hub.
+    first_listed: Option<usize>,
+    pub(crate) fault_site: Option<usize>,
     /// One entry for each group of clients.
     groups: Vec<ClientGroupPlacement>,
     /// The file's own `locality`.
@@ -49,6 +53,10 @@ pub(crate) struct SiteTopology {
 struct Site {
     name: String,
     nodes: u32,
+    /// With `bridged`, the sites with the same number form one cluster.
+    cluster: usize,
+    /// Whether a verdict may place nodes here. `nodes = 0` forbids that.
+    can_host: bool,
 }
 
 /// Where the clients of one group are, and which topics they use.
@@ -71,26 +79,60 @@ struct ZipfDistribution {
 }
 
 impl SiteTopology {
-    /// Sites that are all alike, and no warm-up.
-    pub(crate) fn uniform(deployment: &Deployment) -> Self {
-        SiteTopology {
-            sites: (1..=deployment.nodes).map(|number| Site { name: number.to_string(), nodes: 1 }).collect(),
-            groups: vec![ClientGroupPlacement::default(); deployment.clients.len()],
-            ..SiteTopology::default()
-        }
+    pub(crate) fn is_named(&self) -> bool {
+        self.is_named
     }
 
-    pub(crate) fn nodes(&self) -> u32 {
+    pub(crate) fn site_count(&self) -> usize {
+        self.sites.len()
+    }
+
+    pub(crate) fn node_count(&self) -> u32 {
         self.sites.iter().map(|site| site.nodes).sum()
     }
 
-    /// Whether the file names its sites.
-    pub(crate) fn is_named(&self) -> bool {
-        !self.links.is_empty()
+    pub(crate) fn name(&self, site: usize) -> &str {
+        &self.sites[site].name
     }
 
-    /// The name of a site that has no node, if there is one.
-    pub(crate) fn site_without_nodes(&self) -> Option<&str> {
-        self.sites.iter().find(|site| site.nodes == 0).map(|site| site.name.as_str())
+    /// The link between two sites. A site has a LAN to itself.
+    pub(crate) fn link(&self, one: usize, other: usize) -> Link {
+        self.links.get(&(one.min(other), one.max(other))).copied().unwrap_or_default()
+    }
+
+    /// The sites at which the clients of the group with this index can be.
+    pub(crate) fn sites_of(&self, group: usize) -> Vec<usize> {
+        let listed = &self.groups[group].sites;
+        if listed.is_empty() { (0..self.sites.len()).collect() } else { listed.clone() }
+    }
+
+    pub(crate) fn has_clients(&self, site: usize) -> bool {
+        (0..self.groups.len()).any(|group| self.sites_of(group).contains(&site))
+    }
+
+    /// Whether the file tells its sites apart in any way, except by the topics of its clients.
+    pub(crate) fn distinguishes_sites(&self) -> bool {
+        self.is_named
+            || self.hub.or(self.fault_site).is_some()
+            || self.links.values().any(|link| *link != Link::default())
+            || self
+                .groups
+                .iter()
+                .any(|it| !it.sites.is_empty() || it.locality_percent.or(it.move_every_s).is_some())
+    }
+
+    /// The sites that can have nodes, nearest to the main site first. That is the hub, or else the most central of
+    /// the sites that are nearest to the group `subscribers`.
+    pub(crate) fn hosts(&self, subscribers: usize) -> Vec<usize> {
+        let mut hosts = Vec::from_iter((0..self.sites.len()).filter(|site| self.sites[*site].can_host));
+        let (homes, all) = (self.sites_of(subscribers), 0..self.sites.len());
+        let rank = |site: &&usize| {
+            let delay_ms = |other| self.link(**site, other).delay_ms;
+            let nearest = homes.iter().map(|home| (delay_ms(*home), *home != **site)).min();
+            (self.hub != Some(**site), nearest, all.clone().map(delay_ms).sum::<u64>())
+        };
+        let main = *hosts.iter().min_by_key(rank).expect("a site has a node");
+        hosts.sort_by_key(|other| (*other != main, self.link(main, *other).delay_ms));
+        hosts
     }
 }

@@ -57,11 +57,6 @@ impl SeededSampler<'_> {
     }
 }
 
-/// The element at `index` of a low-discrepancy sequence.
-pub(super) fn golden(index: u64) -> f64 {
-    ((index as f64 + 0.5) * GOLDEN).fract()
-}
-
 /// A uniformly distributed number from 0 to 1.
 pub(super) fn fraction(rng: &mut Rng) -> f64 {
     (rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64

@@ -7,7 +7,7 @@ use super::{prepare, run_and_clean_up};
 use crate::run::engines::measurement::{MeasuredRun, MeasurementSetup};
 use crate::run::engines::torture::namespace::Namespace;
 use crate::run::engines::torture::portable;
-use sim::scenario::{FaultKind, Scenario};
+use sim::scenario::Scenario;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A running cluster, and the experiments of one command on it.
@@ -77,11 +77,6 @@ impl MeasuredCluster {
         let (cluster, environment) = (&self.cluster, measurement.environment);
         let mut scenario =
             portable::experiment(&cluster.common, cluster.capabilities(), scenario, environment)?;
-        // The placeholders of uplinks never connect, but every client of a running cluster needs a name.
-        for uplink in environment.wan.placeholders() {
-            scenario.clients[uplink.index()].client_id = format!("\0uplink{}", uplink.0);
-        }
-        scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::Latency { extra_ms: 0, .. }));
         prepare(cluster, &mut scenario)?;
         Ok(scenario)
     }

@@ -106,7 +106,8 @@ fn run_clients(
         .retain(|it| it.kind.client().is_some() || matches!(it.kind, FaultKind::PowerLoss { .. }));
     let run_context = RunContext::new(of_clients, false, move || Instant::ZERO + begun.elapsed());
     if let Some(measurement) = measurement {
-        run_context.measure(measurement.environment, EmulationSettings::default());
+        run_context
+            .measure(measurement.environment, EmulationSettings::outages_of(&measurement.environment.wan));
     }
     let login = endpoints.clone();
     run_context.rewrite_packets(Box::new(move |packet| login.dialer.replace_login(packet)));

@@ -2,33 +2,92 @@
 
 use super::design::{Design, nodes_down};
 use super::trial::{DesignEvaluator, DesignTrial, HEADROOM, MissedTarget, ServiceTarget, TestCondition};
-use crate::study::deployment::file::{ClientGroup, Deployment};
-use crate::study::deployment::targets::ServiceTargets;
-use crate::study::experiment::page::format_value;
-use crate::study::experiment::{Estimate, FaultClass, Metric, MetricEstimates, estimates, significant};
+use super::tuning::ClientChange;
+use crate::study::deployment::{Deployment, ServiceTargets};
+use crate::study::experiment::format::format_value;
+use crate::study::experiment::{Estimate, FaultClass, Metric, RunSample, SATURATED_PERCENT, significant};
+use crate::study::sweep::{DesignRow, label};
+use quorate_common::escape::shell_word;
 use quorate_common::noun::counted;
 
-/// The verdict on `trials`, of which only the last can have met the targets.
+/// The verdict on `trials`, which are in the order of their cost.
 pub(super) fn verdict(evaluator: &DesignEvaluator<'_>, trials: &[DesignTrial]) -> String {
-    let mut lines = vec![targets(evaluator)];
-    match trials.last().filter(|trial| trial.miss.is_none()) {
+    let (mut lines, deployment) = (vec![targets(evaluator)], &evaluator.site.deployment);
+    let chosen = trials.iter().find(|trial| trial.miss.is_none());
+    match chosen {
         Some(chosen) => recommend(evaluator, chosen, trials, &mut lines),
-        None => {
-            lines.push("No simulated design meets these targets.".to_owned());
-            if let Some((trial, miss)) = closest(trials, u32::MAX) {
-                lines.push(format!("Closest: {} {}.", name(&trial.design), harm(trial, miss)));
-                lines.extend(
-                    settings(evaluator.deployment, &trial.design).map(|text| format!("That is with {text}.")),
-                );
-                lines.push(remedy(miss.target).to_owned());
-            }
+        None => lines.push("No simulated design meets these targets.".to_owned()),
+    }
+    let closest = closest(trials, chosen.map_or(u32::MAX, |chosen| chosen.design.machines));
+    if let Some((trial, miss)) = closest {
+        let word = if chosen.is_some() { "Cheaper" } else { "Closest" };
+        lines.push(format!("{word}: {} {}.", name(&trial.design), harm(trial, miss)));
+        if chosen.is_none() {
+            lines.extend(settings(deployment, &trial.design).map(|text| format!("That is with {text}.")));
+            let is_saturated =
+                trial.last().sample.get(&Metric::BusiestLinkPercent) >= Some(&SATURATED_PERCENT);
+            let link = "A link is saturated. Raise its `kbit_per_s`, or send less over it.";
+            lines.push(if is_saturated { link } else { remedy(miss.target) }.to_owned());
         }
     }
+    let quoted = || chosen.into_iter().chain(closest.map(|(trial, _)| trial));
+    for tried in trials.chunk_by(|one, next| one.design.family == next.design.family).filter_map(<[_]>::last)
+    {
+        if tried.design.is_always_tried && quoted().all(|trial| trial.design.family != tried.design.family) {
+            let outcome = tried.miss.map_or("meets the targets too".to_owned(), |miss| harm(tried, miss));
+            lines.push(format!("Also tried: {} {outcome}.", name(&tried.design)));
+        }
+    }
+    lines.extend(quoted().next().map(|trial| command(evaluator, &trial.design)));
     lines.join("\n")
 }
 
+/// The command that measures `design` again, with the first failure at each node.
+fn command(evaluator: &DesignEvaluator<'_>, design: &Design) -> String {
+    let mut own = design.values(&evaluator.site.deployment);
+    let fault = evaluator.failures.first().copied().unwrap_or(FaultClass::None);
+    own.push(("fault".to_owned(), fault.name().into()));
+    // The file's `fault_site` may have no node in this design.
+    let (topology, subscribers) = (&evaluator.site.topology, evaluator.site.deployment.first_subscribers());
+    if topology.fault_site.is_some() && evaluator.point.with(&own).is_err() {
+        own.push((
+            "fault_site".to_owned(),
+            topology.name(topology.hosts(subscribers.unwrap_or(0))[0]).into(),
+        ));
+    }
+    let kept = evaluator.point.values.iter().filter(|(key, _)| own.iter().all(|(other, _)| other != key));
+    let vary =
+        |(key, value): &(String, _)| format!(" --vary {}", shell_word(&format!("{key}={}", label(value))));
+    let file = evaluator.point.path.display().to_string();
+    let options = String::from_iter(kept.chain(&own).map(vary));
+    format!(
+        "To confirm it on real nodes: `chaos compare {}{options} --seeds {} --on process`",
+        shell_word(&file),
+        design.machines
+    )
+}
+
+/// The row of a trial, and those of the further runs that the verdict quotes if it has met the targets.
+pub(super) fn rows(trial: &DesignTrial) -> Vec<DesignRow> {
+    let row = |mut metrics: RunSample, outcome| {
+        metrics.values_mut().for_each(|value| *value = significant(*value, 7));
+        DesignRow { design: trial.design.label(), metrics, outcome }
+    };
+    let quoted = trial.runs.iter().filter(|_| trial.miss.is_none()).filter_map(|run| {
+        let name = match run.condition {
+            TestCondition::Fault(FaultClass::None) => "no fault".to_owned(),
+            TestCondition::LoadTest => {
+                format!("load test, steady p99 {} ms", cell(*run.sample.get(&Metric::SteadyP99Ms)?))
+            }
+            TestCondition::Fault(_) | TestCondition::LinkOutages => return None,
+        };
+        Some(row(run.sample.clone(), name))
+    });
+    [row(trial.figures(), outcome(trial))].into_iter().chain(quoted).collect()
+}
+
 /// The last column of the trial's row.
-pub(super) fn outcome(trial: &DesignTrial) -> String {
+fn outcome(trial: &DesignTrial) -> String {
     let Some(MissedTarget { target, value }) = trial.miss else { return "meets all".to_owned() };
     let missed = match target {
         ServiceTarget::Loss => "misses loss_percent",
@@ -44,31 +103,17 @@ pub(super) fn outcome(trial: &DesignTrial) -> String {
         TestCondition::Fault(FaultClass::None) => "no fault",
         TestCondition::Fault(fault) => fault.name(),
         TestCondition::LoadTest => "load test",
+        TestCondition::LinkOutages => "outages",
     };
     format!("{condition}: {missed}")
 }
 
-/// The runs of the chosen design that the verdict quotes in addition to its worst figures.
-pub(super) fn quoted_runs(trial: &DesignTrial) -> Vec<(String, MetricEstimates)> {
-    let runs = trial.runs.iter().filter(|_| trial.miss.is_none());
-    let rows = runs.filter_map(|run| {
-        let name = match run.condition {
-            TestCondition::Fault(FaultClass::None) => "no fault".to_owned(),
-            TestCondition::LoadTest => {
-                format!("load test, steady p99 {} ms", cell(*run.sample.get(&Metric::SteadyP99Ms)?))
-            }
-            TestCondition::Fault(_) => return None,
-        };
-        Some((name, estimates(std::slice::from_ref(&run.sample))))
-    });
-    rows.collect()
-}
-
 fn targets(evaluator: &DesignEvaluator<'_>) -> String {
-    let ServiceTargets { loss_percent, qos0_loss_percent, latency_ms, delay_s, .. } = evaluator.targets;
+    let ServiceTargets { loss_percent, qos0_loss_percent, latency_ms, delay_s, .. } =
+        &evaluator.site.deployment.targets;
     let failures: Vec<&str> = evaluator.failures.iter().map(|failure| failure.name()).collect();
     let qos0 =
-        if *qos0_loss_percent < 100.0 { &format!(", qos0_loss_percent = {qos0_loss_percent}") } else { "" };
+        qos0_loss_percent.map(|percent| format!(", qos0_loss_percent = {percent}")).unwrap_or_default();
     format!(
         "Targets: failures = {failures:?}, loss_percent = {loss_percent}{qos0}, \
          latency_ms = {latency_ms}, delay_s = {delay_s}."
@@ -82,13 +127,12 @@ fn recommend(
     lines: &mut Vec<String>,
 ) {
     let (design, worst) = (&chosen.design, chosen.figures());
-    let machines = design.layout.nodes();
+    let machines = design.machines;
     lines.push(format!("Choose {}.", name(design)));
     // The first trial of a cluster has the clients of the file.
-    let untuned = trials
-        .iter()
-        .find(|trial| trial.design.variant == design.variant && trial.design.layout.nodes() == machines);
-    if let Some(settings) = settings(evaluator.deployment, design) {
+    let untuned =
+        trials.iter().find(|trial| trial.design.family == design.family && trial.design.machines == machines);
+    if let Some(settings) = settings(&evaluator.site.deployment, design) {
         lines.push(format!("Set {settings}."));
         lines.extend(
             untuned
@@ -106,9 +150,8 @@ fn recommend(
     results
         .extend(worst.get(&Metric::LongestDelayMs).map(|ms| format!("{} s of delay", figure(ms / 1_000.0))));
     lines.push(format!("The worst of {} runs: {}.", chosen.runs.len(), results.join(", ")));
-    let loses_qos0 = worst.get(&Metric::UndeliveredQos0Percent).is_some_and(|percent| *percent > 0.0);
-    if loses_qos0 && evaluator.targets.qos0_loss_percent == 100.0 {
-        lines.push("If the QoS 0 loss matters, limit it with the target `qos0_loss_percent`.".to_owned());
+    if design.tuning.raises_qos {
+        lines.push("To keep QoS 0, allow its loss with the target `qos0_loss_percent`.".to_owned());
     }
     let value = |condition, metric| {
         let run = chosen.runs.iter().find(|run| run.condition == condition);
@@ -127,11 +170,8 @@ fn recommend(
         ["", "one node down and ", "two nodes down and "][nodes_down(&evaluator.failures) as usize],
         value(TestCondition::LoadTest, Metric::SteadyP99Ms),
     ));
-    if design.replicas().is_none() {
+    if design.replicas.is_none() {
         lines.push("Sessions are not replicated: a lost disk takes its queued messages with it.".to_owned());
-    }
-    if let Some((trial, miss)) = closest(trials, machines) {
-        lines.push(format!("Cheaper: {} {}.", name(&trial.design), harm(trial, miss)));
     }
 }
 
@@ -140,47 +180,31 @@ fn closest(trials: &[DesignTrial], machines: u32) -> Option<(&DesignTrial, Misse
     let rank = |miss: MissedTarget| (miss.target, -miss.value);
     trials
         .iter()
-        .filter(|trial| trial.design.layout.nodes() < machines)
+        .filter(|trial| trial.design.machines < machines)
         .filter_map(|trial| Some((trial, trial.miss?)))
         .reduce(|best, next| if rank(next.1) > rank(best.1) { next } else { best })
 }
 
-fn name(design: &Design) -> String {
-    let (layout, nodes) = (&design.layout, design.layout.cluster_nodes);
+fn name(Design { architecture, clusters, machines, replicas, .. }: &Design) -> String {
     // From five nodes on, `quorate prepare` defaults to five replicas.
-    let replicas =
-        design.replicas().filter(|_| nodes >= 5).map(|count| format!(" with `--replicas {count}`"));
-    let (architecture, replicas) = (design.variant.name(), replicas.unwrap_or_default());
-    match nodes {
-        1 => format!("`{architecture}` on one node"),
-        _ if layout.is_bridged => {
-            format!("a bridged `ownership` cluster of {nodes} nodes{replicas} at each site")
-        }
-        _ if layout.site_latency_ms > 0 && layout.sites > 1 => {
-            format!("`{architecture}` on {nodes} nodes{replicas} across {} sites", nodes.min(layout.sites))
-        }
-        _ => format!("`{architecture}` on {nodes} nodes{replicas}"),
-    }
+    let replicas = replicas.filter(|_| *machines >= 5).map(|count| format!(" with `--replicas {count}`"));
+    let nodes = if *machines == 1 { "one node".to_owned() } else { format!("{machines} nodes") };
+    let clusters = clusters.as_ref().map(|text| format!(" (`clusters = {text:?}`)"));
+    format!("`{architecture}` on {nodes}{}{}", replicas.unwrap_or_default(), clusters.unwrap_or_default())
 }
 
-/// The changes to the clients, as keys of the deployment file.
-fn settings(deployment: &Deployment, Design { tuning, .. }: &Design) -> Option<String> {
-    let mut settings = Vec::new();
-    let mut add = |setting: &str, is_changed: &dyn Fn(&ClientGroup) -> bool| {
-        let groups = deployment.clients.iter().filter(|group| is_changed(group));
-        let names: Vec<String> = groups.map(|group| format!("`{}`", group.name.escape_debug())).collect();
-        match names.len() {
-            0 => {}
-            count if count == deployment.clients.len() => {
-                settings.push(format!("`{setting}` for all clients"));
-            }
-            _ => settings.push(format!("`{setting}` for {}", names.join(", "))),
-        }
+/// The changes to the clients, as keys of the site file.
+fn settings(deployment: &Deployment, design: &Design) -> Option<String> {
+    let describe = |ClientChange { key, value, groups }| {
+        let names =
+            groups.iter().map(|group| format!("`{}`", deployment.clients[*group].name.escape_debug()));
+        let is_for_all = groups.len() == deployment.clients.len();
+        format!(
+            "`{key} = {value}` for {}",
+            if is_for_all { "all clients".to_owned() } else { Vec::from_iter(names).join(", ") }
+        )
     };
-    add("session = \"durable\"", &|group| tuning.changes_session(group));
-    if let Some(seconds) = tuning.keep_alive_s {
-        add(&format!("keep_alive_s = {seconds}"), &|group| tuning.changes_keep_alive(group));
-    }
+    let settings = Vec::from_iter(design.tuning.changes(deployment).into_iter().map(describe));
     (!settings.is_empty()).then(|| settings.join(", and "))
 }
 
@@ -210,6 +234,7 @@ fn harm(trial: &DesignTrial, MissedTarget { target, value }: MissedTarget) -> St
         TestCondition::Fault(FaultClass::SlowLink) => format!("{harm} with a slow link"),
         TestCondition::Fault(fault) => format!("{harm} when {}", fault.words()),
         TestCondition::LoadTest => format!("{harm} in the load test"),
+        TestCondition::LinkOutages => format!("{harm} with the outages of the links"),
     }
 }
 
@@ -230,7 +255,7 @@ fn remedy(target: ServiceTarget) -> &'static str {
 
 /// A value as the table shows it.
 fn cell(value: f64) -> String {
-    format_value(Some(Estimate { mean: figure(value), margin: None }), "", f64::INFINITY)
+    format_value(Some(Estimate { mean: figure(value), margin: None }), f64::INFINITY)
 }
 
 fn figure(value: f64) -> f64 {
