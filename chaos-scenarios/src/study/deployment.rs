@@ -18,7 +18,7 @@ pub(crate) use topics::TopicTemplate;
 use crate::study::experiment::{ComparedArchitecture, CpuCosts, Experiment, FaultClass};
 use geography::SiteTopology;
 
-/// All that a site file describes.
+/// The parsed contents of a site file.
 #[derive(Clone)]
 pub(crate) struct SiteModel {
     pub(crate) deployment: Deployment,

@@ -36,7 +36,7 @@ struct LinkRow {
     loss_percent: Option<f64>,
 }
 
-/// What the title and the header say about the delays.
+/// The properties of the delays that the title and the header state.
 #[derive(Clone, Copy)]
 struct DelayFormat {
     /// The milliseconds of a number without a unit, if that is known.
